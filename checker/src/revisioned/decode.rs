@@ -203,6 +203,8 @@ impl Decoder<'_> {
             is_untimed: input.flag("untimed")?,
             no_put: input.flag("no_put")?,
             no_delete: input.flag("no_delete")?,
+            first_event: None,
+            excused: Vec::new(),
             events: Vec::new(),
             deliveries: Vec::new(),
         };
@@ -271,6 +273,7 @@ impl Decoder<'_> {
         let next = poll.unwrap_or(0).saturating_add(1);
         self.connections.extend(connection.map(|connection| ((connection, next), at)));
         let watch = &mut watches[at];
+        watch.first_event = watch.events.first().map(|event| event.revision);
         let events = watch.events.len() - count..watch.events.len();
         watch.polls.push(Poll { operation, events, reached: watch.last() });
         watch

@@ -2,15 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::excused::Excused;
 use super::order::Deadlines;
-use super::request::{Call, Data, Key, Kv, Request, Watch};
-use super::{Guarantee, Stop};
-use crate::budget::Meter;
+use super::request::{Call, Data, Key, Kv, Request, Step, Watch};
+use crate::budget::{Exhausted, Meter};
 
 pub(super) struct Log<'a> {
     pub calls: &'a [Call],
     pub watches: &'a [Watch],
     pub deadlines: &'a Deadlines,
+    pub excused: &'a Excused,
     /// In ascending order, from the start revision. Consecutive if the history is complete.
     pub slots: Vec<Slot<'a>>,
     /// Whether all requests were decoded. Otherwise a gap may hold any write.
@@ -36,7 +37,7 @@ pub(super) struct Slot<'a> {
 impl<'a> Slot<'a> {
     /// The number of a gap's watches that delivered an event for it.
     pub fn delivering(&self) -> usize {
-        self.watches.partition_point(|it| !it.events_of(self.revision).is_empty())
+        self.watches.partition_point(|it| it.checked_events(self.revision).next().is_some())
     }
 
     /// One of the gap's known puts whose value was observed, as its key and value.
@@ -65,21 +66,23 @@ pub(super) fn observations<'a>(
         pairs.map(|(key, kv)| (key, kv, call.operation))
     });
     read.chain(watches.iter().flat_map(|watch| {
-        watch.events.iter().flat_map(|event| {
+        watch.events.iter().filter(|event| !watch.excused.contains(&event.key)).flat_map(|event| {
             event.kv.iter().chain(&event.previous).map(|kv| (&event.key, kv, watch.operation))
         })
     }))
 }
 
 impl<'a> Log<'a> {
+    /// No two writes may have returned the same revision.
     pub fn new(
         calls: &'a [Call],
         watches: &'a [Watch],
         deadlines: &'a Deadlines,
+        excused: &'a Excused,
         start: i64,
         is_complete: bool,
         meter: &mut Meter<'_>,
-    ) -> Result<Log<'a>, Stop> {
+    ) -> Result<Log<'a>, Exhausted> {
         let mut slots = BTreeMap::from([(start, Slot::default())]);
         let mut grants: BTreeMap<i64, Vec<&Call>> = BTreeMap::new();
         for call in calls {
@@ -95,12 +98,9 @@ impl<'a> Log<'a> {
 
             let Some(revision) = revision.filter(|revision| *revision >= start) else { continue };
             let slot = slots.entry(revision).or_default();
-            if !call.wrote() {
-                slot.readers.push(call);
-            } else if let Some(other) = slot.writer.replace(call) {
-                let why = "two writes returned the same revision";
-                let both = [other.operation, call.operation];
-                return Err(Guarantee::RevisionOrder.broken(revision, why).by(both).into());
+            match call.wrote() {
+                true => slot.writer = Some(call),
+                false => slot.readers.push(call),
             }
         }
 
@@ -125,18 +125,20 @@ impl<'a> Log<'a> {
         }
 
         for (revision, gap) in slots.iter_mut().filter(|(_, slot)| slot.writer.is_none()) {
-            gap.watches.sort_by_cached_key(|watch| watch.events_of(*revision).is_empty());
+            gap.watches
+                .sort_by_cached_key(|watch| watch.checked_events(*revision).next().is_none());
         }
 
         for (key, kv, operation) in observations(calls, watches) {
-            let slot = kv.modified.and_then(|revision| slots.get_mut(&revision));
+            let modified = kv.modified.filter(|revision| !excused.hides(key, *revision));
+            let slot = modified.and_then(|revision| slots.get_mut(&revision));
             if let Some(gap) = slot.filter(|slot| slot.writer.is_none()) {
                 gap.puts.entry((key, kv.value.as_ref())).or_insert(operation);
             }
         }
 
         let slots = slots.into_iter().map(|(revision, slot)| Slot { revision, ..slot }).collect();
-        Ok(Log { calls, watches, deadlines, slots, is_complete, grants })
+        Ok(Log { calls, watches, deadlines, excused, slots, is_complete, grants })
     }
 
     pub fn gaps(&self) -> impl Iterator<Item = &Slot<'a>> {
@@ -157,7 +159,19 @@ impl<'a> Log<'a> {
 
     /// The operation that is known to have created a revision.
     pub fn writer_of(&self, revision: i64) -> Option<usize> {
+        Some(self.slot(revision)?.writer?.operation)
+    }
+
+    pub fn slot(&self, revision: i64) -> Option<&Slot<'a>> {
         let at = self.slots.binary_search_by_key(&revision, |slot| slot.revision).ok()?;
-        Some(self.slots[at].writer?.operation)
+        Some(&self.slots[at])
+    }
+
+    /// The revision of the first acknowledged put of `key` after `revision`, or `i64::MAX`.
+    pub fn next_put(&self, key: &str, revision: i64) -> i64 {
+        let is_put = |step: &Step| matches!(step, Step::Put { key: own, .. } if **own == *key);
+        let puts = |call: &Call| call.results().any(|(step, _)| is_put(step));
+        let mut later = self.slots.iter().skip_while(|slot| slot.revision <= revision);
+        later.find(|slot| slot.writer.is_some_and(puts)).map_or(i64::MAX, |slot| slot.revision)
     }
 }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use super::Mistake;
 use super::log::{self, Log};
 use super::request::{Call, End, Key, Kv, Step, Target};
 use super::store::Cell;
@@ -25,6 +26,7 @@ pub(super) struct Lookahead<'a> {
     /// The revisions that an observation or a comparison names for a key.
     named: FxHashSet<(&'a Key, i64)>,
     has_inequalities: bool,
+    has_malformed_replies: bool,
 }
 
 /// A fact about a key. Writes sort before observations of the same revision.
@@ -54,7 +56,8 @@ const FACTS_MAX: usize = 256;
 impl<'a> Lookahead<'a> {
     pub fn new(log: &Log<'a>, meter: &mut Meter<'_>) -> Result<Lookahead<'a>, Exhausted> {
         let gaps = log.gaps().map(|gap| gap.revision).collect();
-        let mut all = Lookahead { gaps, ..Lookahead::default() };
+        let has_malformed_replies = log.excused.allows(Mistake::MalformedReply);
+        let mut all = Lookahead { gaps, has_malformed_replies, ..Lookahead::default() };
         if all.gaps.is_empty() {
             return Ok(all);
         }
@@ -92,6 +95,7 @@ impl<'a> Lookahead<'a> {
             }
         }
 
+        all.facts.retain(|key, _| !log.excused.keys.contains_key(key));
         for facts in all.facts.values_mut() {
             facts.sort_unstable();
             facts.dedup();
@@ -145,6 +149,9 @@ impl<'a> Lookahead<'a> {
                     deleted_range = true;
                     self.range_deletes.push(revision);
                 }
+                Step::Range { span, limit, .. }
+                    if self.has_malformed_replies
+                        && result.malformation(span, *limit).is_some() => {}
                 Step::Range { span, limit, .. } => {
                     let keys = span.of(unread).map(|(key, ())| key.clone());
                     let keys: Vec<Key> = keys.take_while(|it| result.covers(it, *limit)).collect();

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use rustc_hash::FxHashMap;
+
 use super::request::{Call, Refusal, Request};
-use super::{Guarantee, Violation};
+use super::{Guarantee, Mistake, Violation};
 
 /// The running maximum of a revision over time, as `(time, revision, operation)`.
 pub(super) struct HighWater(Vec<(u64, i64, usize)>);
@@ -14,13 +16,13 @@ impl HighWater {
         HighWater::of_marks(calls.iter().filter_map(entry).collect())
     }
 
-    fn of_marks(mut marks: Vec<(u64, i64, usize)>) -> HighWater {
+    pub fn of_marks(mut marks: Vec<(u64, i64, usize)>) -> HighWater {
         marks.sort_unstable();
         marks.dedup_by(|later, earlier| later.1 <= earlier.1);
         HighWater(marks)
     }
 
-    fn of_responses(calls: &[Call]) -> HighWater {
+    pub fn of_responses(calls: &[Call]) -> HighWater {
         HighWater::new(calls, |call| Some((call.success()?.completed, call.reached()?)))
     }
 
@@ -74,34 +76,98 @@ pub(super) fn place_reads(calls: &mut [Call], is_complete: bool) -> Option<usize
     unplaced
 }
 
-/// Checks that no call returns an older revision than a call or watch that completed before the
-/// call was invoked. `watched` has the completion position, last revision and operation of each
-/// poll of a watch.
-pub(super) fn revisions(calls: &[Call], watched: Vec<(u64, i64, usize)>) -> Result<(), Violation> {
-    let reached = HighWater::of_marks([HighWater::of_responses(calls).0, watched].concat());
-    for call in calls {
-        let earlier = reached.before(call.invoked).filter(|_| !call.request.is_serializable());
-        let floor = earlier.map_or(1, |(revision, _)| revision.max(1));
-        let refusal = call.response.as_ref().and_then(|response| response.refusal);
-        let violation = match (call.revision(), call.request.at()) {
-            (Some(revision), _) if revision < floor => Guarantee::RevisionOrder
-                .broken(revision, format!("the revision fell from {floor} to {revision}")),
-            (Some(revision), _) if revision == floor && call.wrote() => Guarantee::RevisionOrder
-                .broken(revision, "a write returned a revision that existed before its invocation"),
-            (Some(revision), Some(at)) if at > revision => Guarantee::ReadAtRevision.broken(
-                at,
-                format!("the read succeeded while the store was at revision {revision}"),
-            ),
-            (_, Some(at)) if at <= floor && refusal == Some(Refusal::FutureRevision) => {
-                let why = format!("refused as a future revision after the store reached {floor}");
-                Guarantee::RevisionOrder.broken(at, why)
-            }
-            _ => continue,
-        };
-        let key = call.request.steps().next().map(|step| step.key().to_string());
-        return Err(Violation { key, ..violation }.by([call.operation]).by(earlier.map(|it| it.1)));
-    }
-    Ok(())
+/// Checks that no read succeeded beyond the revision of its own response. Removes those that did.
+pub(super) fn future_reads(calls: &mut Vec<Call>, found: &mut Vec<Violation>) {
+    withdraw(calls, found, |call| {
+        let (at, revision) = (call.request.at()?, call.revision()?);
+        (at > revision).then(|| {
+            let why = format!("the read succeeded while the store was at revision {revision}");
+            of_call(
+                Guarantee::ReadAtRevision.broken(at, why).through(Mistake::FutureRevision),
+                call,
+            )
+        })
+    });
+}
+
+/// The revisions that the store is known to have reached over time. `watched` has the completion
+/// position, last revision and operation of each poll of a watch.
+pub(super) fn reached(calls: &[Call], watched: Vec<(u64, i64, usize)>) -> HighWater {
+    HighWater::of_marks([HighWater::of_responses(calls).0, watched].concat())
+}
+
+/// The first reply to a write whose revision already existed, with its position.
+pub(super) fn reused_revision(calls: &[Call], reached: &HighWater) -> Option<(Violation, u64)> {
+    let mut writes = Vec::from_iter(calls.iter().filter(|call| call.wrote()));
+    writes.sort_by_key(|call| call.completed());
+
+    let mut writers = FxHashMap::default();
+    writes.into_iter().find_map(|call| {
+        let revision = call.revision()?;
+        let violation = regression(call, reached).or_else(|| {
+            let other = writers.insert(revision, call.operation)?;
+            let why = "two writes returned the same revision";
+            Some(Guarantee::RevisionOrder.broken(revision, why).by([call.operation, other]))
+        })?;
+        Some((violation.through(Mistake::ReusedRevision), call.completed()))
+    })
+}
+
+/// Checks that no reply is older than a reply that preceded its request, and withdraws those that
+/// are. No write may have a [`reused_revision`].
+pub(super) fn stale_revisions(
+    calls: &mut Vec<Call>,
+    reached: &HighWater,
+    found: &mut Vec<Violation>,
+) {
+    withdraw(calls, found, |call| match call.wrote() {
+        true => None,
+        false => Some(regression(call, reached)?.through(Mistake::StaleRevision)),
+    });
+}
+
+fn regression(call: &Call, reached: &HighWater) -> Option<Violation> {
+    let refusal = call.response.as_ref()?.refusal;
+    let earlier = reached.before(call.invoked).filter(|_| !call.request.is_serializable());
+    let floor = earlier.map_or(1, |(revision, _)| revision.max(1));
+    let (revision, why) = match (call.revision(), call.request.at()) {
+        (Some(revision), _) if revision < floor => {
+            (revision, format!("the revision fell from {floor} to {revision}"))
+        }
+        (Some(revision), _) if revision == floor && call.wrote() => {
+            (revision, "a write returned a revision that existed before its invocation".to_owned())
+        }
+        (_, Some(at)) if at <= floor && refusal == Some(Refusal::FutureRevision) => {
+            (at, format!("refused as a future revision after the store reached {floor}"))
+        }
+        _ => return None,
+    };
+
+    // Either reply may be the wrong one, so both are observers.
+    let violation = of_call(Guarantee::RevisionOrder.broken(revision, why), call);
+    let violation = violation.by(earlier.map(|(_, operation)| operation));
+    Some(Violation { reached: floor, observers: violation.operations.clone(), ..violation })
+}
+
+fn of_call(violation: Violation, call: &Call) -> Violation {
+    let key = call.request.steps().next().map(|step| step.key().to_string());
+    Violation { key, ..violation }.by([call.operation])
+}
+
+/// Withdraws each reply that `check` finds wrong, so that no later check relies on it. None of them
+/// may be the reply to a write.
+fn withdraw(
+    calls: &mut Vec<Call>,
+    found: &mut Vec<Violation>,
+    mut check: impl FnMut(&Call) -> Option<Violation>,
+) {
+    calls.retain_mut(|call| {
+        let Some(violation) = check(call) else { return true };
+        found.push(violation);
+        let may_have_effect = call.success().is_some() && call.request.txn().is_none();
+        call.response = None;
+        may_have_effect
+    });
 }
 
 fn is_compaction(call: &Call) -> bool {
@@ -122,43 +188,47 @@ pub(super) fn certain_compactions(calls: &[Call]) -> HighWater {
     })
 }
 
-/// Checks that after a compaction at revision `c`, the store refuses reads below `c` and
-/// compactions up to `c`. If `are_all_recorded`, also checks that a recorded compaction explains
-/// each such refusal.
-pub(super) fn compactions(calls: &[Call], are_all_recorded: bool) -> Result<(), Violation> {
-    let certain = certain_compactions(calls);
+/// Checks that a recorded compaction explains each refusal as compacted.
+pub(super) fn wrong_refusals(calls: &mut Vec<Call>, found: &mut Vec<Violation>) {
     let possible = HighWater::new(calls, |call| {
         let may_apply =
             is_compaction(call) && (call.response.is_none() || call.success().is_some());
         may_apply.then_some((call.invoked, call.request.at()?))
     });
-    let mut applied = BTreeMap::new();
-    for call in calls {
-        let (Some(response), Some(at), Some(threshold)) =
-            (&call.response, call.request.at(), threshold(call))
-        else {
-            continue;
-        };
-        let broken = |why: &str| Guarantee::Compaction.broken(at, why).by([call.operation]);
-        let refuses = |(revision, _): &(i64, usize)| *revision >= threshold;
-        if response.refusal.is_none() && !call.request.is_serializable() {
-            if let Some((revision, other)) = certain.before(call.invoked).filter(refuses) {
-                let why =
-                    format!("the request succeeded after a compaction at revision {revision}");
-                return Err(broken(&why).by([other]));
-            }
-            if is_compaction(call)
-                && let Some(other) = applied.insert(at, call.operation)
-            {
-                return Err(broken("two compactions at one revision succeeded").by([other]));
-            }
-        } else if response.refusal == Some(Refusal::Compacted)
-            && are_all_recorded
-            && threshold > 0
-            && possible.before(response.completed).filter(refuses).is_none()
-        {
-            return Err(broken("refused as compacted, but no such compaction was requested"));
+
+    withdraw(calls, found, |call| {
+        let response =
+            call.response.as_ref().filter(|it| it.refusal == Some(Refusal::Compacted))?;
+        let compacted = possible.before(response.completed).map_or(0, |(revision, _)| revision);
+        if threshold(call)? <= compacted.max(0) {
+            return None;
         }
-    }
-    Ok(())
+        let why = "refused as compacted, but no such compaction was requested";
+        let violation = Guarantee::Compaction.broken(call.request.at()?, why);
+        Some(violation.through(Mistake::WronglyRefused).by([call.operation]))
+    });
+}
+
+/// Checks that after a compaction at revision `c`, the store refuses reads below `c` and
+/// compactions up to `c`.
+pub(super) fn missing_refusals(calls: &mut Vec<Call>, found: &mut Vec<Violation>) {
+    let certain = certain_compactions(calls);
+    let mut applied = BTreeMap::new();
+    withdraw(calls, found, |call| {
+        let (at, threshold) = (call.request.at()?, threshold(call)?);
+        call.success().filter(|_| !call.request.is_serializable())?;
+
+        let (why, other) = match certain.before(call.invoked) {
+            Some((revision, other)) if revision >= threshold => {
+                (format!("the request succeeded after a compaction at revision {revision}"), other)
+            }
+            _ if is_compaction(call) => {
+                let other = applied.insert(at, call.operation)?;
+                ("two compactions at one revision succeeded".to_owned(), other)
+            }
+            _ => return None,
+        };
+        let violation = Guarantee::Compaction.broken(at, why).through(Mistake::NotRefused);
+        Some(violation.by([call.operation]).by([other]))
+    });
 }

@@ -3,10 +3,15 @@
 //! Such a range does not see the transaction's writes, so it is split off as a read of its own. If
 //! the store refuses its revision, the whole transaction must have no effect.
 
+use std::collections::BTreeMap;
+
 use rustc_hash::FxHashMap;
 
+use super::order::{self, HighWater};
 use super::request::{Call, Refusal, Request, Response, Step, Txn, Watch};
-use super::{Guarantee, Violation, log, order};
+use super::violation::last_line;
+use super::{Guarantee, Violation, log};
+use crate::history::Operation;
 
 fn revision_of(step: &Step) -> Option<i64> {
     if let Step::Range { at, .. } = step { *at } else { None }
@@ -67,12 +72,25 @@ pub(super) fn split(calls: Vec<Call>) -> Vec<Call> {
     parts
 }
 
+/// Transactions that took effect although the store refused them.
+pub(super) struct Leaks {
+    pub violations: Vec<Violation>,
+    /// The lowest revision that a refused transaction may have created. The replica that refused it
+    /// may lack that write, and then numbers all later writes differently.
+    pub revision: i64,
+}
+
 /// Checks that no operation observed a put whose only writer is a transaction that the store
 /// refused, or must have refused because it reads an unavailable revision.
-pub(super) fn check_atomicity(calls: &[Call], watches: &[Watch]) -> Result<(), Violation> {
+pub(super) fn check_atomicity(
+    operations: &[Operation],
+    calls: &[Call],
+    watches: &[Watch],
+) -> Option<Leaks> {
     if !calls.iter().any(|call| revisions(&call.request).next().is_some()) {
-        return Ok(());
+        return None;
     }
+
     let mut writers = FxHashMap::default();
     for call in calls {
         for branch in call.request.txn().iter().flat_map(|txn| [&txn.success, &txn.failure]) {
@@ -86,6 +104,8 @@ pub(super) fn check_atomicity(calls: &[Call], watches: &[Watch]) -> Result<(), V
             }
         }
     }
+
+    let mut leaks: BTreeMap<usize, Violation> = BTreeMap::new();
     let compacted = order::certain_compactions(calls);
     for (key, kv, observer) in log::observations(calls, watches) {
         let writer = kv.value.as_ref().and_then(|value| *writers.get(&(key, value))?);
@@ -97,12 +117,30 @@ pub(super) fn check_atomicity(calls: &[Call], watches: &[Watch]) -> Result<(), V
             Some(at) => format!("cannot have read revision {at}"),
             None => continue,
         };
-        let why = format!("observed a put of a transaction that {why}");
-        return Err(Guarantee::TxnAtomic
-            .broken(modified, why)
-            .on(key)
-            .by([observer])
-            .by([call.operation]));
+        if leaks.get(&call.operation).is_none_or(|known| modified < known.revision) {
+            let why = format!("observed a put of a transaction that {why}");
+            let violation = Guarantee::TxnAtomic.broken(modified, why).on(key).by([observer]);
+            let line = last_line(&operations[call.operation]);
+            leaks.insert(call.operation, Violation { line, ..violation.by([call.operation]) });
+        }
     }
-    Ok(())
+    if leaks.is_empty() {
+        return None;
+    }
+
+    // A store that applies one refused transaction may have applied an earlier one unobserved.
+    let reached = HighWater::of_responses(calls);
+    let mut revision = i64::MAX;
+    for call in calls.iter().filter(|it| it.success().is_none() && it.request.may_write()) {
+        let oldest = compacted.before(call.invoked).map_or(0, |(revision, _)| revision);
+        let next =
+            reached.before(call.invoked).map_or(1, |(revision, _)| revision).saturating_add(1);
+        let is_unreadable = revisions(&call.request).any(|at| !(oldest..next).contains(&at));
+        if let Some(leak) = leaks.get(&call.operation) {
+            revision = revision.min(leak.revision.max(next));
+        } else if call.response.is_some() || is_unreadable {
+            revision = revision.min(next);
+        }
+    }
+    Some(Leaks { violations: leaks.into_values().collect(), revision })
 }

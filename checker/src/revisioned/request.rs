@@ -154,6 +154,13 @@ impl Step {
         }
     }
 
+    pub fn covers(&self, key: &Key) -> bool {
+        match self {
+            Step::Put { key: own, .. } => own == key,
+            Step::Delete(span) | Step::Range { span, .. } => span.contains(key),
+        }
+    }
+
     pub fn may_write(&self) -> bool {
         !matches!(self, Step::Range { .. })
     }
@@ -168,6 +175,20 @@ impl StepResult {
 
     pub fn may_be_truncated(&self, limit: Option<usize>) -> bool {
         limit == Some(self.kvs.len()) && self.count != Some(self.kvs.len() as i64)
+    }
+
+    /// The first key that the range cannot return in any state, and the reason.
+    pub fn malformation(&self, span: &Span, limit: Option<usize>) -> Option<(&Key, &'static str)> {
+        let mut previous = None;
+        for (at, (key, _)) in self.kvs.iter().enumerate() {
+            if !span.contains(key) || limit == Some(at) {
+                return Some((key, "the key is beyond the requested range or limit"));
+            }
+            if previous.replace(key) >= Some(key) {
+                return Some((key, "the returned keys are not in ascending order"));
+            }
+        }
+        None
     }
 
     pub fn has(&self, key: &Key) -> bool {
@@ -227,6 +248,11 @@ impl Call {
         self.response.as_ref().filter(|response| response.refusal.is_none())
     }
 
+    /// The position of the response, or `u64::MAX` without one.
+    pub fn completed(&self) -> u64 {
+        self.response.as_ref().map_or(u64::MAX, |response| response.completed)
+    }
+
     /// The revision at the linearization point. `None` for a compaction, whose response header may
     /// carry a later revision.
     pub fn revision(&self) -> Option<i64> {
@@ -260,6 +286,7 @@ impl Call {
     }
 }
 
+#[derive(Clone)]
 pub(super) struct Watch {
     /// The first operation that polled the watch.
     pub operation: usize,
@@ -275,11 +302,16 @@ pub(super) struct Watch {
     pub is_untimed: bool,
     pub no_put: bool,
     pub no_delete: bool,
+    /// The revision of the first event that the watch delivered, even if it was withdrawn since.
+    pub first_event: Option<i64>,
+    /// The keys on which the watch was found faulty. Their events are no longer checked.
+    pub excused: Vec<Key>,
     pub events: Vec<WatchEvent>,
     pub deliveries: Vec<Delivery>,
 }
 
 /// The part of a watch that one operation delivered.
+#[derive(Clone)]
 pub(super) struct Poll {
     pub operation: usize,
     /// A range of [`Watch::events`].
@@ -288,12 +320,14 @@ pub(super) struct Poll {
     pub reached: i64,
 }
 
+#[derive(Clone)]
 pub(super) enum Delivery {
     /// One response: a non-empty range of [`Watch::events`].
     Events(Range<usize>),
     Progress(i64),
 }
 
+#[derive(Clone)]
 pub(super) struct WatchEvent {
     pub key: Key,
     pub revision: i64,
@@ -330,6 +364,19 @@ impl Watch {
         &later[..later.partition_point(|it| it.revision == revision)]
     }
 
+    /// The events of a revision, without those of excused keys.
+    pub fn checked_events(&self, revision: i64) -> impl Iterator<Item = &WatchEvent> {
+        self.events_of(revision).iter().filter(|it| !self.excused.contains(&it.key))
+    }
+
+    /// Keeps only the events of revisions `first..=last`, and owes exactly those. The events must be
+    /// sorted. Afterwards, the ranges in `polls` are meaningless.
+    pub fn restrict(&mut self, first: i64, last: i64) {
+        self.events.retain(|it| (first..=last).contains(&it.revision));
+        self.deliveries =
+            vec![Delivery::Progress(first.saturating_sub(1)), Delivery::Progress(last)];
+    }
+
     /// The first poll that reached `revision`, and the last poll that delivered an event with that
     /// revision, as operation indices.
     pub fn polls_showing(&self, revision: i64) -> impl Iterator<Item = usize> {
@@ -351,6 +398,6 @@ impl Watch {
 
     pub fn selects(&self, key: &Key, is_put: bool) -> bool {
         let is_filtered = if is_put { self.no_put } else { self.no_delete };
-        !is_filtered && self.span.contains(key)
+        !is_filtered && self.span.contains(key) && !self.excused.contains(key)
     }
 }

@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
+use super::excused::Excused;
 use super::request::{Compare, End, Key, Kv, Span, Step, StepResult, Target, Txn};
-use super::{Guarantee, Violation};
+use super::{Guarantee, Mistake, Violation};
 
 /// The state of a key that may exist. A key without a cell certainly does not exist.
 #[derive(Clone, PartialEq, Eq)]
@@ -28,11 +29,26 @@ pub(super) struct Change {
     pub is_certain: bool,
 }
 
+/// How an observation contradicts the state.
+pub(super) struct Mismatch {
+    pub mistake: Mistake,
+    pub why: String,
+}
+
+impl Mistake {
+    fn because(self, why: impl Into<String>) -> Mismatch {
+        Mismatch { mistake: self, why: why.into() }
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Store {
     pub cells: BTreeMap<Key, Cell>,
     /// Whether the store may hold keys that the history never names.
     pub has_unnamed_keys: bool,
+    excused: Excused,
+    /// The revision of the request that was executed last.
+    revision: i64,
     undo: Vec<(Key, Option<Cell>)>,
 }
 
@@ -65,22 +81,24 @@ impl Cell {
     }
 
     /// Merges an observation into a cell. Returns the refined cell, or describes the contradiction.
-    pub fn unify(cell: Option<&Cell>, seen: &Kv) -> Result<Cell, String> {
+    pub fn unify(cell: Option<&Cell>, seen: &Kv) -> Result<Cell, Mismatch> {
         fn merge<T: Clone + PartialEq + Display>(
             name: &str,
             known: &Option<T>,
             seen: &Option<T>,
-        ) -> Result<Option<T>, String> {
+        ) -> Result<Option<T>, Mismatch> {
             match (known, seen) {
-                (Some(known), Some(seen)) if known != seen => {
-                    Err(format!("observed {name} {seen}, expected {known}"))
-                }
+                (Some(known), Some(seen)) if known != seen => Err(Mistake::WrongMetadata
+                    .because(format!("observed {name} {seen}, expected {known}"))),
                 _ => Ok(known.as_ref().or(seen.as_ref()).cloned()),
             }
         }
-        let cell = cell.ok_or("the key was observed, but does not exist")?;
+        let cell = cell.ok_or_else(|| {
+            Mistake::WrongValue.because("the key was observed, but does not exist")
+        })?;
         let kv = Kv {
-            value: merge("value", &cell.kv.value, &seen.value)?,
+            value: merge("value", &cell.kv.value, &seen.value)
+                .map_err(|it| Mistake::WrongValue.because(it.why))?,
             modified: merge("mod_revision", &cell.kv.modified, &seen.modified)?,
             created: merge("create_revision", &cell.kv.created, &seen.created)?,
             version: merge("version", &cell.kv.version, &seen.version)?,
@@ -88,7 +106,8 @@ impl Cell {
         };
         match (kv.modified, cell.modified_max) {
             (Some(seen), max) if seen > max => {
-                Err(format!("observed mod_revision {seen}, expected at most {max}"))
+                let why = format!("observed mod_revision {seen}, expected at most {max}");
+                Err(Mistake::WrongMetadata.because(why))
             }
             (_, modified_max) => Ok(Cell { is_certain: true, kv, modified_max }),
         }
@@ -96,7 +115,23 @@ impl Cell {
 }
 
 impl Store {
-    pub fn set(&mut self, key: &Key, cell: Option<Cell>) {
+    /// An empty store.
+    pub fn new(excused: &Excused) -> Store {
+        let cells = excused.keys.keys().map(|key| (key.clone(), Cell::unknown(i64::MAX))).collect();
+        Store { cells, excused: excused.clone(), ..Store::default() }
+    }
+
+    pub fn set(&mut self, key: &Key, mut cell: Option<Cell>) {
+        if self.excused.keys.contains_key(key) {
+            if self.excused.hides(key, self.revision) {
+                return;
+            }
+            // A put inherits these from the state that was in doubt.
+            if let Some(Cell { kv, .. }) = &mut cell {
+                (kv.created, kv.version) = (None, None);
+            }
+        }
+
         if self.cells.get(key) != cell.as_ref() {
             let before = self.replace(key.clone(), cell);
             self.undo.push((key.clone(), before));
@@ -136,13 +171,19 @@ impl Store {
     }
 
     /// A store with arbitrary content at `revision`.
-    pub fn unknown<'a>(keys: impl Iterator<Item = &'a Key>, revision: i64) -> Store {
-        let cell = Cell::unknown(revision);
-        let cells = keys.map(|key| (key.clone(), cell.clone())).collect();
-        Store { cells, has_unnamed_keys: true, undo: Vec::new() }
+    pub fn unknown<'a>(
+        keys: impl Iterator<Item = &'a Key>,
+        revision: i64,
+        excused: &Excused,
+    ) -> Store {
+        let mut cells: BTreeMap<_, _> =
+            keys.map(|key| (key.clone(), Cell::unknown(revision))).collect();
+        let empty = Store::new(excused);
+        cells.extend(empty.cells);
+        Store { cells, has_unnamed_keys: true, ..empty }
     }
 
-    pub fn observe(&mut self, key: &Key, seen: &Kv) -> Result<(), String> {
+    pub fn observe(&mut self, key: &Key, seen: &Kv) -> Result<(), Mismatch> {
         let cell = Cell::unify(self.cells.get(key), seen)?;
         self.set(key, Some(cell));
         Ok(())
@@ -153,26 +194,32 @@ impl Store {
         &mut self,
         txn: &Txn,
         succeeded: bool,
-        results: Option<&[StepResult]>,
+        mut results: Option<&[StepResult]>,
         revision: i64,
     ) -> Result<Vec<Change>, Violation> {
         let guarantee = txn.at.map_or(Guarantee::Linearizable, |_| Guarantee::ReadAtRevision);
-        let broken = |why: &str| guarantee.broken(revision, why);
+        let broken = |it: Mismatch| guarantee.broken(revision, it.why).through(it.mistake);
+        self.revision = revision;
 
         if succeeded {
             if let Some(wrong) = txn.compare.iter().find(|it| self.holds(it) == Some(false)) {
                 let why = "the transaction succeeded although its comparison is false";
-                return Err(broken(why).on(&wrong.key));
+                return Err(broken(Mistake::WrongBranch.because(why)).on(&wrong.key));
             }
         } else if txn.compare.iter().all(|it| self.holds(it) == Some(true)) {
             let key = txn.compare.first().map(|compare| compare.key.to_string());
             let why = "the transaction took its failure branch although all comparisons are true";
-            return Err(Violation { key, ..broken(why) });
+            let mistake =
+                if key.is_some() { Mistake::WrongBranch } else { Mistake::MalformedReply };
+            self.unless_excused(mistake.because(why))
+                .map_err(|it| Violation { key, ..broken(it) })?;
         }
 
         let steps = txn.branch(succeeded);
         if let Some(count) = results.map(<[_]>::len).filter(|count| *count != steps.len()) {
-            return Err(broken(&format!("observed {count} results, expected {}", steps.len())));
+            let why = format!("observed {count} results, expected {}", steps.len());
+            self.unless_excused(Mistake::MalformedReply.because(why)).map_err(broken)?;
+            results = None;
         }
 
         let mut changes = Vec::new();
@@ -185,10 +232,10 @@ impl Store {
                 }
                 (Step::Delete(span), result) => {
                     let deleted = self.delete(span, result.map(|result| result.deleted));
-                    changes.extend(deleted.map_err(|why| broken(&why).on(&span.key))?);
+                    changes.extend(deleted.map_err(|why| broken(why).on(&span.key))?);
                 }
                 (Step::Range { span, limit, .. }, Some(result)) => {
-                    self.range(span, *limit, result).map_err(|(key, why)| broken(&why).on(&key))?;
+                    self.range(span, *limit, result).map_err(|(key, why)| broken(why).on(&key))?;
                 }
                 (Step::Range { .. }, None) => {}
             }
@@ -198,7 +245,8 @@ impl Store {
     }
 
     /// Deletes the keys attached to a lease.
-    pub fn revoke(&mut self, lease: i64) -> Vec<Change> {
+    pub fn revoke(&mut self, lease: i64, revision: i64) -> Vec<Change> {
+        self.revision = revision;
         let is_attached = |cell: &Cell| lease != 0 && cell.kv.lease.is_none_or(|it| it == lease);
         let attached = self.cells.iter().filter(|(_, cell)| is_attached(cell));
         let attached: Vec<_> = attached.map(|(key, cell)| (key.clone(), cell.clone())).collect();
@@ -249,17 +297,23 @@ impl Store {
         Change { key: key.clone(), before, is_put: true, is_certain: true }
     }
 
-    fn delete(&mut self, span: &Span, deleted: Option<i64>) -> Result<Vec<Change>, String> {
-        self.check_count(span, "deleted count", deleted)?;
+    fn delete(&mut self, span: &Span, deleted: Option<i64>) -> Result<Vec<Change>, Mismatch> {
+        let miscount = self.check_count(span, "deleted count", deleted).err();
+        let is_miscounted = miscount.is_some();
+        miscount.map_or(Ok(()), |it| self.unless_excused(it))?;
+
         let existed = span.end == End::Single && deleted == Some(1);
         let change = |(key, cell): (&Key, &Cell)| Change {
             key: key.clone(),
             before: Some(cell.clone()),
             is_put: false,
-            is_certain: cell.is_certain || existed,
+            is_certain: (cell.is_certain || existed) && !is_miscounted,
         };
         let changes: Vec<Change> = span.of(&self.cells).map(change).collect();
-        changes.iter().for_each(|change| self.set(&change.key, None));
+        for Change { key, before, .. } in &changes {
+            // A wrong count leaves open which keys were deleted.
+            self.set(key, Cell::join(before.as_ref().filter(|_| is_miscounted), None));
+        }
         Ok(if deleted == Some(0) { Vec::new() } else { changes })
     }
 
@@ -268,48 +322,60 @@ impl Store {
         span: &Span,
         limit: Option<usize>,
         result: &StepResult,
-    ) -> Result<(), (Key, String)> {
-        for (at, (key, seen)) in result.kvs.iter().enumerate() {
-            let checked = if !span.contains(key) || limit == Some(at) {
-                Err("the key is beyond the requested range or limit".to_owned())
-            } else if at > 0 && result.kvs[at - 1].0 >= *key {
-                Err("the returned keys are not in ascending order".to_owned())
-            } else {
-                self.observe(key, seen)
-            };
-            checked.map_err(|why| (key.clone(), why))?;
+    ) -> Result<(), (Key, Mismatch)> {
+        if let Some((key, why)) = result.malformation(span, limit) {
+            let malformed = Mistake::MalformedReply.because(why);
+            return self.unless_excused(malformed).map_err(|it| (key.clone(), it));
         }
+        for (key, seen) in &result.kvs {
+            self.observe(key, seen).map_err(|it| (key.clone(), it))?;
+        }
+
         let covered = span.of(&self.cells).take_while(|(key, _)| result.covers(key, limit));
         let missing = covered.filter(|(key, _)| !result.has(key));
         let missing: Vec<_> = missing.map(|(key, cell)| (key.clone(), cell.is_certain)).collect();
         for (key, is_certain) in missing {
             if is_certain {
-                return Err((key, "the key exists, but the read did not return it".to_owned()));
+                let why = "the key exists, but the read did not return it";
+                return Err((key, Mistake::MissingKey.because(why)));
             }
             self.set(&key, None);
         }
+
         let returned = result.kvs.len() as i64;
         let checked = match result.count {
             count if result.may_be_truncated(limit) => self.check_count(span, "count", count),
             Some(count) if count != returned => {
-                Err(format!("observed count {count}, expected {returned}"))
+                let why = format!("observed count {count}, expected {returned}");
+                Err(Mistake::WrongCount.because(why))
             }
             _ => Ok(()),
         };
-        checked.map_err(|why| (span.key.clone(), why))
+        checked.or_else(|it| self.unless_excused(it)).map_err(|why| (span.key.clone(), why))
     }
 
-    fn check_count(&self, span: &Span, name: &str, count: Option<i64>) -> Result<(), String> {
+    fn check_count(&self, span: &Span, name: &str, count: Option<i64>) -> Result<(), Mismatch> {
         let Some(count) = count else { return Ok(()) };
         let cells = span.of(&self.cells);
         let (min, max) =
             cells.fold((0, 0), |(min, max), (_, cell)| (min + i64::from(cell.is_certain), max + 1));
+
+        // The count of a single key says whether it exists.
+        let mistake = match (&span.end, count) {
+            (End::Single, 0) => Mistake::MissingKey,
+            (End::Single, 1) => Mistake::WrongValue,
+            _ => Mistake::WrongCount,
+        };
         if count < min {
-            Err(format!("observed {name} {count}, expected at least {min}"))
+            Err(mistake.because(format!("observed {name} {count}, expected at least {min}")))
         } else if count > max && (span.end == End::Single || !self.has_unnamed_keys) {
-            Err(format!("observed {name} {count}, expected at most {max}"))
+            Err(mistake.because(format!("observed {name} {count}, expected at most {max}")))
         } else {
             Ok(())
         }
+    }
+
+    fn unless_excused(&self, mismatch: Mismatch) -> Result<(), Mismatch> {
+        if self.excused.allows(mismatch.mistake) { Ok(()) } else { Err(mismatch) }
     }
 }

@@ -1,3 +1,4 @@
+mod defects;
 mod oracle;
 #[path = "../../../tests/suite/support/random.rs"]
 mod random;
@@ -6,18 +7,23 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use serde_json::{Value as Json, json};
 
-use super::{Judgement, WINDOW, judge_with_window};
+use super::{Judgement, Violation, WINDOW, examination};
 use crate::budget::Budget;
 use crate::history::{Event, EventKind, HistoryBuilder};
 use crate::value::Value;
 use random::Random;
 
+#[derive(Clone)]
 struct Op {
     f: &'static str,
     input: Json,
     output: Option<Json>,
     /// The times of invocation and completion.
     span: (usize, usize),
+}
+
+fn seed_count(default: u64) -> u64 {
+    std::env::var("PROPTEST_CASES").map_or(default, |count| count.parse().unwrap())
 }
 
 fn judged(ops: &[Op]) -> Judgement {
@@ -39,8 +45,8 @@ fn judged_with(ops: &[Op], window: usize) -> Judgement {
     }
     let polls = AtomicU32::new(0);
     let should_stop = || polls.fetch_add(1, Ordering::Relaxed) > 1_000;
-    judge_with_window(
-        &builder.finish(),
+    examination::judge(
+        builder.finish().operations(),
         window,
         &Budget { should_stop: &should_stop, bytes_max: u64::MAX },
     )
@@ -54,6 +60,25 @@ fn verdict(judgement: &Judgement) -> &'static str {
     }
 }
 
+fn violations(judgement: &Judgement) -> impl Iterator<Item = &Violation> {
+    judgement.violation.iter().chain(&judgement.others)
+}
+
+fn signature(violation: &Violation) -> String {
+    let name = violation.guarantee.name();
+    violation.refinement().map_or(name.to_owned(), |it| format!("{name} ({it})"))
+}
+
+/// The result in the form of `cases.txt`.
+fn summary(judgement: &Judgement) -> String {
+    let mut parts = Vec::from_iter(
+        violations(judgement).map(|it| format!("{} at {}", signature(it), it.revision)),
+    );
+    parts.extend(judgement.divergence.map(|it| format!("diverges at {}", it.revision)));
+    parts.extend(judgement.is_partial.then(|| "partial".to_owned()));
+    if parts.is_empty() { verdict(judgement).to_owned() } else { parts.join(", ") }
+}
+
 fn shown(ops: &[Op]) -> String {
     let line =
         |op: &Op| format!("{:?} {} {} {}", op.span, op.f, op.input, Json::from(op.output.clone()));
@@ -65,43 +90,29 @@ fn sequential(lines: impl IntoIterator<Item = &'static str>) -> Vec<Op> {
     let op = |(at, line): (usize, &'static str)| {
         let words: Vec<&str> = line.split(' ').collect();
         let (input, output) = (words[1].parse().unwrap(), serde_json::from_str(words[2]).unwrap());
-        Op { f: words[0], input, output, span: (at, at) }
+        let overlapped = words.get(3).map_or(0, |count| count.parse().unwrap());
+        Op { f: words[0], input, output, span: (at, at + overlapped) }
     };
     lines.into_iter().enumerate().map(op).collect()
 }
 
 #[test]
-fn each_guarantee_is_named() {
+fn each_case_has_exactly_its_findings() {
+    let mut wrong = Vec::new();
     for case in include_str!("cases.txt").split("\n\n").skip(1) {
-        let judgement = judged(&sequential(case.lines().skip(1)));
-        assert_eq!(verdict(&judgement), case.split_once(':').unwrap().0, "{case}\n{judgement:?}");
+        let (title, ops) = (case.lines().next().unwrap(), sequential(case.lines().skip(1)));
+        let found = [WINDOW, 0].map(|window| summary(&judged_with(&ops, window)));
+        if found != [title.split_once(':').unwrap().0; 2] {
+            wrong.push(format!("{title} => {found:?}"));
+        }
     }
+    assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
 }
 
-#[test]
-fn independent_violations_are_all_reported_and_consequences_are_not() {
-    let puts = [
-        r#"put {"key":"a","value":1} {"revision":2}"#,
-        r#"put {"key":"a","value":2} {"revision":3}"#,
-    ];
-    let regresses =
-        r#"watch {"key":"b","revision":2} {"responses":[{"progress":9},{"progress":1}]}"#;
-    let skips = r#"watch {"key":"a","revision":2} {"responses":[{"progress":2}]}"#;
-    let starts_late = r#"watch {"key":"a","revision":2} {"responses":[{"events":[{"type":"put","key":"a","value":2,"mod_revision":3}]}]}"#;
-    let creates = r#"watch {"key":"a","revision":3} {"responses":[{"events":[{"type":"put","key":"a","value":2,"mod_revision":3,"is_create":true}]}]}"#;
-    let stale = r#"range {"key":"a"} {"revision":3,"kvs":[{"key":"a","value":1}]}"#;
-    let falls = r#"range {"key":"a"} {"revision":2,"kvs":[]}"#;
-    for (lines, expected) in [
-        (&[regresses, skips, creates][..], "watch-bookmarkable watch-reliable watch-is-create"),
-        (&[skips, skips, starts_late], "watch-reliable"),
-        (&[regresses, stale, skips], "watch-bookmarkable linearizable"),
-        (&[falls, regresses, skips], "revision-order watch-bookmarkable"),
-    ] {
-        let judgement = judged(&sequential([&puts, lines].concat()));
-        let all = judgement.violation.iter().chain(&judgement.others);
-        let names = Vec::from_iter(all.map(|it| it.guarantee.name()));
-        assert_eq!(names.join(" "), expected, "{judgement:?}");
-    }
+/// The first violation of the case with this title.
+fn finding(title: &str) -> Violation {
+    let case = include_str!("cases.txt").split("\n\n").find(|it| it.contains(title)).unwrap();
+    judged(&sequential(case.lines().skip(1))).violation.unwrap()
 }
 
 #[test]
@@ -139,9 +150,8 @@ fn a_read_decides_which_indeterminate_write_a_watch_skipped() {
 }
 
 #[test]
-#[ignore = "second tier"]
 fn small_histories_agree_with_brute_force() {
-    let seeds = std::env::var("PROPTEST_CASES").map_or(1_000, |count| count.parse().unwrap());
+    let seeds = seed_count(1_000);
     let mut illegal = 0;
     for seed in 0..seeds {
         let random = &mut Random::new(seed);
@@ -154,6 +164,7 @@ fn small_histories_agree_with_brute_force() {
             op => op.span = (op.span.0 + 40, op.span.1.saturating_add(40)),
         }
         let (judgement, is_legal) = (judged(&ops), oracle::is_legal(&ops));
+        assert!(!judgement.is_partial, "seed {seed}\n{}\n{judgement:?}", shown(&ops));
         illegal += u64::from(!is_legal);
         // For calls that create no revision, the checker tests only necessary conditions, so it may
         // accept an illegal history.
@@ -180,7 +191,7 @@ fn small_histories_agree_with_brute_force() {
 #[test]
 #[ignore = "second tier"]
 fn the_window_changes_no_verdict() {
-    let seeds = std::env::var("PROPTEST_CASES").map_or(200, |count| count.parse().unwrap());
+    let seeds = seed_count(200);
     let mut violations = 0;
     for seed in 0..seeds {
         let random = &mut Random::new(seed);
@@ -249,21 +260,39 @@ fn long_histories_with_many_indeterminate_requests_are_decided() {
 }
 
 #[test]
-fn a_finding_prefers_an_acknowledged_writer_and_names_an_indeterminate_one() {
-    let finding = |revocation| {
-        let history = sequential([
-            r#"lease-grant {"lease":1} {"revision":1,"lease":1}"#,
-            r#"put {"key":"leased","value":1,"lease":1} {"revision":2}"#,
-            r#"put {"key":"free","value":2} {"revision":3}"#,
-            r#"put {"key":"other","value":3} null"#,
-            revocation,
-            r#"range {"key":"","prefix":true} {"revision":4,"kvs":[]}"#,
-        ]);
-        judged(&history).violation.unwrap()
-    };
+fn an_unexplained_revision_cites_its_observers_and_no_guessed_writer() {
+    let Violation { why, operations, line, alternatives, .. } = finding("nobody deleted the key");
+    let observed =
+        r#"2 watches saw a delete of "lost"; the delete of line 6 returned this revision"#;
+    assert!(why.ends_with(observed), "{why}");
+    assert_eq!((operations, line), (vec![3, 5], 7));
+    assert_eq!(
+        Vec::from_iter(alternatives.iter().map(|it| it.name())),
+        ["watch-reliable", "read-at-revision"]
+    );
+}
 
-    let certain = finding(r#"lease-revoke {"lease":1} {"revision":4}"#);
-    assert_eq!((certain.key.as_deref(), certain.why.contains("assumes")), (Some("free"), false));
-    let why = finding(r#"lease-revoke {"lease":1} null"#).why;
-    assert!(why.contains("assumes that the indeterminate") && why.ends_with("revision 4"), "{why}");
+#[test]
+fn a_finding_marks_the_assumptions_that_it_depends_on() {
+    for (title, assumption) in [
+        ("the lease cannot have expired", Some("assuming that a lease expired here")),
+        ("a watch skips an expiry", Some("assumes that the lease of line 1 expired at revision 3")),
+        (
+            "a put follows an indeterminate revocation",
+            Some("the indeterminate lease-revoke of line 5"),
+        ),
+        ("a deleted key returns", Some("the indeterminate delete of line 3 created revision 3")),
+        ("whichever request wrote", None),
+    ] {
+        let why = finding(title).why;
+        assert!(assumption.map_or(!why.contains("assum"), |it| why.contains(it)), "{title}: {why}");
+    }
+}
+
+#[test]
+fn a_finding_has_the_line_of_the_faulty_request_and_both_sides_of_a_disagreement() {
+    assert_eq!(finding("a refused transaction writes").line, 6);
+    assert_eq!(finding("a gap between polls").line, 10);
+    let Violation { line, observers, .. } = finding("a revision repeats");
+    assert_eq!((line, observers), (4, vec![1, 0]));
 }

@@ -1,4 +1,5 @@
-//! A naive store on JSON, a generator of histories, and a brute-force checker.
+//! A naive store on JSON, a generator of histories, and a brute-force checker. They share no code
+//! with the checker.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,6 +21,31 @@ struct Naive {
 
 fn list(json: &Json) -> &[Json] {
     json.as_array().map_or(&[], Vec::as_slice)
+}
+
+fn is_in(span: &Json, key: &str) -> bool {
+    let first = span["key"].as_str().unwrap();
+    match span["end"].as_str() {
+        Some(end) => first <= key && (end == "\0" || key < end),
+        None if span["prefix"] == true => key.starts_with(first),
+        None => key == first,
+    }
+}
+
+const TARGETS: [&str; 5] = ["value", "mod_revision", "create_revision", "version", "lease"];
+
+fn holds(compare: &Json, kvs: &Kvs) -> bool {
+    let target = TARGETS.into_iter().find(|it| compare.get(it).is_some()).unwrap();
+    let actual = match kvs.get(compare["key"].as_str().unwrap()) {
+        Some(kv) => kv[target].as_u64(),
+        None if target == "value" => return false,
+        None => Some(0),
+    };
+    match (compare["result"].as_str().unwrap(), compare[target].as_u64()) {
+        ("<", expected) => actual < expected,
+        (">", expected) => actual > expected,
+        (result, expected) => (actual == expected) == (result == "="),
+    }
 }
 
 impl Naive {
@@ -57,10 +83,7 @@ impl Naive {
                 }
             }
             ("txn", _) => {
-                let succeeded = list(&input["compare"]).iter().all(|it| {
-                    let kv = kvs.get(it["key"].as_str().unwrap());
-                    kv.map_or(&json!(0), |kv| &kv["mod_revision"]) == &it["mod_revision"]
-                });
+                let succeeded = list(&input["compare"]).iter().all(|it| holds(it, &kvs));
                 let steps = list(&input[if succeeded { "success" } else { "failure" }]).iter();
                 let reads = steps.clone().filter(|it| it.get("revision").is_some());
                 let mut reads = reads.filter_map(|it| self.apply("range", it));
@@ -84,7 +107,7 @@ impl Naive {
         let (key, next) = (input["key"].as_str().unwrap(), self.states.len() + 1);
         let state = input["revision"].as_u64().map_or(&*kvs, |at| &self.states[at as usize - 1]);
         let mut found: Vec<Json> =
-            state.iter().filter(|it| it.0.starts_with(key)).map(|it| it.1.clone()).collect();
+            state.iter().filter(|it| is_in(input, it.0)).map(|it| it.1.clone()).collect();
         let count = found.len();
         match f {
             "put" => {
@@ -92,16 +115,23 @@ impl Naive {
                 let (value, lease) = (&input["value"], input["lease"].as_u64().unwrap_or(0));
                 let mut kv = json!({"key": key, "value": value, "mod_revision": next});
                 (kv["version"], kv["lease"]) = (version.into(), lease.into());
-                kvs.insert(key.to_owned(), kv.clone());
+                kv["create_revision"] =
+                    found.first().map_or(next.into(), |old| old["create_revision"].clone());
+                if let Some(old) = kvs.insert(key.to_owned(), kv.clone()) {
+                    kv["prev_kv"] = old;
+                }
                 (kv["type"], kv["is_create"]) = ("put".into(), (count == 0).into());
                 self.events.push(kv);
                 json!({})
             }
             "delete" => {
-                kvs.retain(|other, _| !other.starts_with(key));
-                let event =
-                    |kv: &Json| json!({"type": "delete", "key": kv["key"], "mod_revision": next});
-                self.events.extend(found.iter().map(event));
+                kvs.retain(|other, _| !is_in(input, other));
+                for old in found {
+                    let key = &old["key"];
+                    let event =
+                        json!({"type": "delete", "key": key, "mod_revision": next, "prev_kv": old});
+                    self.events.push(event);
+                }
                 json!({"deleted": count})
             }
             _ => {
@@ -112,10 +142,32 @@ impl Naive {
     }
 
     fn watch(&self, input: &Json) -> Json {
-        let is_selected = |event: &&Json| input["key"] == "" || event["key"] == input["key"];
+        let is_selected = |event: &&Json| {
+            let filter = if event["type"] == "put" { "no_put" } else { "no_delete" };
+            is_in(input, event["key"].as_str().unwrap())
+                && input[filter] != true
+                && event["mod_revision"].as_u64() >= input["revision"].as_u64()
+        };
         let events: Vec<&Json> = self.events.iter().filter(is_selected).collect();
         json!({"responses": [{"events": events}]})
     }
+}
+
+fn span(random: &mut Random, key: &str, other: &str) -> Json {
+    match random.below(4) {
+        0 => json!({"key": key, "end": other}),
+        1 => json!({"key": key, "end": "\0"}),
+        _ => json!({"key": "k", "prefix": true}),
+    }
+}
+
+/// A comparison with a number at or beside the key's own.
+fn comparison(random: &mut Random, store: &Naive, key: &str) -> Json {
+    let target = TARGETS[random.below(TARGETS.len())];
+    let current = store.states.last().unwrap().get(key).and_then(|kv| kv[target].as_u64());
+    let expected = current.unwrap_or(0).saturating_add_signed([0, 0, -1, 1][random.below(4)]);
+    let result = ["=", "=", "!=", "<", ">"][random.below(if target == "value" { 3 } else { 5 })];
+    json!({"key": key, "result": result, target: expected})
 }
 
 fn request(random: &mut Random, store: &Naive, keys: usize, id: usize) -> (&'static str, Json) {
@@ -124,20 +176,18 @@ fn request(random: &mut Random, store: &Naive, keys: usize, id: usize) -> (&'sta
     let revision = (store.states.len() + 1).saturating_sub(random.below(4)).max(1);
     let value = if random.below(4) == 0 { 1 } else { id };
     let put = |key: &str| json!({"f": "put", "key": key, "value": value});
-    match (random.below(20), store.leases.first()) {
+    match (random.below(22), store.leases.first()) {
         (0..=3, _) => ("put", json!({"key": key, "value": value})),
         (4..=6, None) => ("lease-grant", json!({"lease": id})),
         (4 | 5, lease) => ("put", json!({"key": key, "value": value, "lease": lease})),
         (6, lease) => ("lease-revoke", json!({"lease": lease})),
         (7 | 8, _) => ("delete", json!({"key": key})),
-        (9, _) => ("delete", json!({"key": "k", "prefix": true})),
+        (9, _) => ("delete", span(random, &key, &other)),
         (10 | 11, _) => {
-            let current = store.states.last().unwrap().get(&key);
-            let expected = current.map_or(json!(0), |kv| kv["mod_revision"].clone());
-            let expected = if random.below(3) == 0 { revision.into() } else { expected };
-            let compare = json!({"key": key, "mod_revision": expected});
+            let compared = &[&key, &other][..1 + random.below(2)];
+            let compare: Json = compared.iter().map(|key| comparison(random, store, key)).collect();
             let delete = json!({"f": "delete", "key": other});
-            ("txn", json!({"compare": [compare], "success": [put(&key)], "failure": [delete]}))
+            ("txn", json!({"compare": compare, "success": [put(&key)], "failure": [delete]}))
         }
         (12, _) => {
             let range = json!({"f": "range", "key": "k", "prefix": true});
@@ -145,8 +195,22 @@ fn request(random: &mut Random, store: &Naive, keys: usize, id: usize) -> (&'sta
         }
         (13, _) => ("compact", json!({"revision": revision})),
         (14, _) => ("range", json!({"key": key, "revision": revision})),
-        (15, _) => ("range", json!({"key": "k", "prefix": true, "limit": 1})),
-        (16, _) => ("range", json!({"key": "k", "prefix": true})),
+        (15 | 16, _) => {
+            let mut range = span(random, &key, &other);
+            if random.chance(50) {
+                range["limit"] = (1 + random.below(2)).into();
+            }
+            ("range", range)
+        }
+        (18, _) => ("txn", json!({"compare": [comparison(random, store, &key)]})),
+        (19, _) => {
+            let [mut delete, mut range] = [(); 2].map(|()| span(random, &key, &other));
+            if random.chance(50) {
+                delete = json!({"key": key});
+            }
+            (delete["f"], range["f"]) = ("delete".into(), "range".into());
+            ("txn", json!({"success": [delete, range, {"f": "delete", "key": other}]}))
+        }
         (17, _) => {
             let range = json!({"f": "range", "key": key, "revision": revision});
             ("txn", json!({"success": [put(&key), range]}))
@@ -176,7 +240,10 @@ pub fn generate(
         let now = 100 + 10 * id;
         ops.push(Op { f, input, output, span: (now - random.below(20), now + random.below(20)) });
     }
-    let input = json!({"key": watched, "prefix": true, "revision": 1});
+    let mut input = json!({"key": watched, "prefix": true, "revision": 1 + random.below(3)});
+    if random.chance(20) {
+        input[["no_put", "no_delete"][random.below(2)]] = true.into();
+    }
     ops.push(Op { f: "watch", output: Some(store.watch(&input)), input, span: (2, usize::MAX) });
     ops
 }
@@ -226,4 +293,35 @@ pub fn corrupt(json: &mut Json, random: &mut Random) {
         }
         _ => {}
     }
+}
+
+/// A history of three replicas, of which only the one that answers a transaction executes its ranges.
+/// If it refuses one, the others still apply the writes, as in etcd 3.6.
+pub fn generate_fork(random: &mut Random, count: usize) -> Vec<Op> {
+    let mut replicas = [(); 3].map(|()| Naive::new());
+    let mut ops = Vec::new();
+    for id in 1..=count {
+        replicas.swap(0, random.below(3));
+        let (f, input) = request(random, &replicas[0], 3, id);
+        let output = replicas[0].apply(f, &input);
+        let mut writes = input.clone();
+        if let Some(Json::Array(steps)) = writes.get_mut("success") {
+            steps.retain(|step| step["f"] != "range");
+        }
+        replicas[1..].iter_mut().for_each(|other| drop(other.apply(f, &writes)));
+
+        let (now, output) = (100 + 10 * id, output.filter(|_| random.chance(90)));
+        ops.push(Op { f, input, output, span: (now - random.below(20), now + random.below(20)) });
+    }
+
+    for replica in replicas {
+        let input = json!({"key": "", "prefix": true, "revision": 1});
+        ops.push(Op {
+            f: "watch",
+            output: Some(replica.watch(&input)),
+            input,
+            span: (2, usize::MAX),
+        });
+    }
+    ops
 }

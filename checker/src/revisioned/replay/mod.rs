@@ -11,6 +11,8 @@
 //! widens the state at such gaps, so it can miss a violation. The approximate search tries only
 //! recent requests, so it can miss an assignment.
 
+mod diagnosis;
+
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -20,11 +22,12 @@ use rustc_hash::FxHashSet;
 use super::candidates::Candidates;
 use super::log::{Log, Slot};
 use super::lookahead::Lookahead;
-use super::request::{Call, End, Key, Request, Step, Watch};
+use super::request::{Call, Data, End, Key, Request, Step, Watch};
 use super::store::{Cell, Change, Store};
 use super::widening::Widening;
-use super::{Assumption, Guarantee, Stop, Violation, watch};
+use super::{Assumption, Guarantee, Mistake, Stop, Violation, unexplained, watch};
 use crate::budget::{Exhausted, Meter};
+use diagnosis::Guess;
 
 pub(super) struct Replay<'a> {
     log: &'a Log<'a>,
@@ -72,6 +75,8 @@ struct Frame {
 const STATE_BYTES: u64 = 40;
 /// The step budget, per revision, of a search that tries only recent requests.
 const STEPS_PER_SLOT: usize = 16;
+/// The further steps of a search for a violation beside a known one.
+const SPARE_STEPS: usize = 20_000;
 /// The widened pass may detect only a later symptom of a violation. If there are at most this many
 /// free classes, the first pass is repeated without widening to find the cause.
 const EXACT_CLASSES_MAX: usize = 500;
@@ -107,17 +112,24 @@ impl<'a> Replay<'a> {
             candidates,
             lookahead: Lookahead::new(log, meter)?,
             store: match log.slots[0].revision {
-                1 => Store::default(),
-                start => Store::unknown(log.keys().into_iter(), start),
+                1 => Store::new(log.excused),
+                start => Store::unknown(log.keys().into_iter(), start, log.excused),
             },
             revoked: BTreeSet::new(),
             undo: Vec::new(),
         })
     }
 
-    pub fn decide(mut self, window: usize, meter: &mut Meter<'_>) -> Result<(), Stop> {
+    /// Finds a violation if there is one. If `is_bounded`, the search gives up after a linear number
+    /// of steps.
+    pub fn decide(
+        mut self,
+        window: usize,
+        is_bounded: bool,
+        meter: &mut Meter<'_>,
+    ) -> Result<(), Stop> {
         if self.screen(window, meter)? {
-            self.search(None, meter)?;
+            self.search(None, if is_bounded { SPARE_STEPS } else { usize::MAX }, meter)?;
         }
         Ok(())
     }
@@ -135,7 +147,7 @@ impl<'a> Replay<'a> {
             if !widened? {
                 return Ok(false);
             }
-            match self.search(Some(window), meter) {
+            match self.search(Some(window), 0, meter) {
                 // The failure is inconclusive: a request older than the window may fit.
                 Err(Stop::Violation(_) | Stop::Exhausted(Exhausted::Methods)) => {}
                 result => return result.map(|()| false),
@@ -147,7 +159,20 @@ impl<'a> Replay<'a> {
     /// The first pass. Returns whether a gap was ambiguous.
     fn approximate(
         &mut self,
+        widening: Option<Widening<'a>>,
+        meter: &mut Meter<'_>,
+    ) -> Result<bool, Stop> {
+        let mut guesses = Vec::new();
+        match self.interpret(widening, &mut guesses, meter) {
+            Err(Stop::Violation(violation)) => Err(self.trace_to_guess(violation, &guesses).into()),
+            result => result,
+        }
+    }
+
+    fn interpret(
+        &mut self,
         mut widening: Option<Widening<'a>>,
+        guesses: &mut Vec<Guess<'a>>,
         meter: &mut Meter<'_>,
     ) -> Result<bool, Stop> {
         self.rollback((0, 0));
@@ -161,7 +186,7 @@ impl<'a> Replay<'a> {
             meter.step()?;
             let before = slot.revision - i64::from(slot.writer.is_some());
             if !log.is_complete && before > previous.revision {
-                self.store = Store::unknown(keys.iter().copied(), before);
+                self.store = Store::unknown(keys.iter().copied(), before, log.excused);
             }
 
             if slot.writer.is_some() || !log.is_complete {
@@ -173,17 +198,29 @@ impl<'a> Replay<'a> {
             let fits = if widening.is_some() {
                 Vec::new()
             } else {
-                self.fits(slot, self.classes(slot, None, &[]), meter)?
+                match self.fits(slot, self.classes(slot, None, &[]), meter) {
+                    Err(Stop::Violation(unexplained)) => {
+                        return Err(self
+                            .wrong_observation(slot, meter)?
+                            .unwrap_or(unexplained)
+                            .into());
+                    }
+                    fits => fits?,
+                }
             };
 
             // Each gap needs a request of its own. Under any assignment, at least n candidate
             // requests must therefore have been invoked by the deadline of the n-th gap.
             if pending.next().is_none_or(|call| call.invoked > log.deadlines.of(slot.revision).0) {
-                return Err(self.unexplained(slot).into());
+                return Err(unexplained::at(slot, None).into());
             }
 
-            if let [(only, _)] = fits[..] {
-                self.fill(slot, only)?;
+            if let [(only, cells)] = &fits[..] {
+                let call = self.next_member(*only);
+                if call.response.is_none() && slot.puts.is_empty() {
+                    guesses.push(Guess { gap: slot, call, keys: cells.keys().cloned().collect() });
+                }
+                self.fill(slot, *only)?;
             } else {
                 is_ambiguous = true;
                 match widening {
@@ -213,8 +250,13 @@ impl<'a> Replay<'a> {
     }
 
     /// Searches for a consistent assignment of requests to gaps. With a `window`, the search tries
-    /// only recent requests and has a step limit, so a failure proves nothing.
-    fn search(&mut self, window: Option<usize>, meter: &mut Meter<'_>) -> Result<(), Stop> {
+    /// only recent requests, so a failure proves nothing.
+    fn search(
+        &mut self,
+        window: Option<usize>,
+        spare_steps: usize,
+        meter: &mut Meter<'_>,
+    ) -> Result<(), Stop> {
         self.rollback((0, 0));
         let slots = &self.log.slots;
         self.read(&slots[0])?;
@@ -222,7 +264,7 @@ impl<'a> Replay<'a> {
         let mut stack: Vec<Frame> = Vec::new();
         let mut visited = FxHashSet::default();
         let mut deepest: Option<Violation> = None;
-        let mut steps = window.map_or(usize::MAX, |_| STEPS_PER_SLOT * slots.len());
+        let mut steps = spare_steps.saturating_add(STEPS_PER_SLOT * slots.len());
         let mut at = 1;
         while let Some(slot) = slots.get(at) {
             meter.step()?;
@@ -261,7 +303,7 @@ impl<'a> Replay<'a> {
 
             at = loop {
                 let Some(frame) = stack.last_mut() else {
-                    let mut violation = deepest.unwrap_or_else(|| self.unexplained(slot));
+                    let mut violation = deepest.unwrap_or_else(|| unexplained::at(slot, None));
                     violation.why +=
                         " (no other outcome of the indeterminate requests fits either)";
                     return Err(violation.into());
@@ -337,11 +379,10 @@ impl<'a> Replay<'a> {
 
         if let Some((key, due)) = uncovered.filter(|_| ranked.is_empty()) {
             let why = "the writes to the key cannot produce its observed version";
-            return Err(Guarantee::Linearizable.broken(due, why).on(key).by(self
-                .log
-                .deadlines
-                .of(due)
-                .1));
+            let (_, witness) = self.log.deadlines.of(due);
+            let violation =
+                Guarantee::Linearizable.broken(due, why).through(Mistake::WrongMetadata);
+            return Err(violation.on(key).by(witness));
         }
 
         ranked.sort_by_key(|(rank, _)| *rank);
@@ -364,7 +405,7 @@ impl<'a> Replay<'a> {
         candidates.of(gap, &Vec::from_iter(free))
     }
 
-    /// The choices that fit a gap. Fails with a violation if there are none.
+    /// The choices that fit a gap. If there are none, its revision is unexplained.
     fn fits(
         &mut self,
         gap: &Slot<'a>,
@@ -373,7 +414,7 @@ impl<'a> Replay<'a> {
     ) -> Result<Vec<Fit>, Stop> {
         let (deadline, _) = self.log.deadlines.of(gap.revision);
         let savepoint = self.savepoint();
-        let (mut fits, mut conflict, mut conflicts) = (Vec::new(), None, 0);
+        let (mut fits, mut conflict) = (Vec::new(), None);
 
         for class in classes {
             let next = self.candidates.classes[class].get(self.used[class]).copied();
@@ -382,22 +423,18 @@ impl<'a> Replay<'a> {
             for succeeded in [true, false].into_iter().take(branches) {
                 meter.step()?;
                 let choice = Choice { class, succeeded };
-                let assumed = self.assumption(gap, choice);
                 match self.fill(gap, choice) {
                     Ok(true) => fits.push((choice, self.store.since(savepoint.0))),
                     Ok(false) => {}
-                    Err(mut violation) => {
-                        conflicts += 1;
-                        // Report the likeliest writer: a call that returned the revision, or else
-                        // the one that passed the most checks of `fill`. Another would blame a
-                        // correct observer.
+                    Err(violation) => {
+                        // The likeliest writer is a call that returned the revision, or else the
+                        // one that passed the most checks of `fill`.
                         let contradicts = |it: &&Watch| violation.observers.contains(&it.operation);
                         let watch = gap.watches.iter().position(contradicts);
                         let passed = watch.map_or(2 * gap.delivering(), |at| 2 * at + 1);
-                        let rank = (assumed.is_none(), passed);
+                        let rank = (call.response.is_some(), passed);
                         if conflict.as_ref().is_none_or(|(best, _)| rank >= *best) {
-                            violation.assumed.extend(assumed);
-                            conflict = Some((rank, violation.by([call.operation])));
+                            conflict = Some((rank, violation.guarantee));
                         }
                     }
                 }
@@ -405,47 +442,26 @@ impl<'a> Replay<'a> {
             }
         }
 
-        if !fits.is_empty() {
-            return Ok(fits);
+        if fits.is_empty() {
+            return Err(unexplained::at(gap, conflict.map(|(_, guarantee)| guarantee)).into());
         }
+        Ok(fits)
+    }
 
-        let mut violation = conflict.map_or_else(|| self.unexplained(gap), |(_, found)| found);
-        if conflicts > 1 {
-            violation.why +=
-                &format!(" (none of {conflicts} possible writers of the revision fits)");
-        }
-        Err(violation.into())
+    fn next_member(&self, Choice { class, .. }: Choice) -> &'a Call {
+        self.candidates.classes[class][self.used[class]]
     }
 
     /// `None` if the request of a choice was acknowledged.
-    fn assumption(&self, gap: &Slot<'a>, Choice { class, .. }: Choice) -> Option<Assumption> {
-        let Call { operation, response, .. } = self.candidates.classes[class][self.used[class]];
+    fn assumption(&self, gap: &Slot<'a>, choice: Choice) -> Option<Assumption> {
+        let Call { operation, response, .. } = self.next_member(choice);
         response.is_none().then_some(Assumption { operation: *operation, revision: gap.revision })
-    }
-
-    fn unexplained(&self, gap: &Slot<'a>) -> Violation {
-        let revision = gap.revision;
-        let watches = || self.log.watches.iter();
-        if let Some(((key, value), observer)) = gap.puts.first_key_value() {
-            let guarantee = match watches().any(|watch| watch.operation == *observer) {
-                true => Guarantee::WatchReliable,
-                false => Guarantee::Linearizable,
-            };
-            let value = value.map_or("the key", |value| &**value);
-            let why = format!("observed {value}, which no request can have put at this revision");
-            return guarantee.broken(revision, why).on(key).by([*observer]);
-        }
-        let watch = watches().find(|watch| watch.last() >= revision).map(|watch| watch.operation);
-        Guarantee::RevisionOrder
-            .broken(revision, "the store reached this revision, but no request can have created it")
-            .by(self.log.deadlines.of(revision).1.or(watch))
-            .by(self.log.writer_of(revision - 1))
     }
 
     /// Applies a choice to a gap. Returns `false` if the request cannot have created the gap's
     /// revision. Fails if it can, but an observation contradicts the resulting state.
     fn fill(&mut self, gap: &Slot<'a>, choice: Choice) -> Result<bool, Violation> {
-        let call = self.candidates.classes[choice.class][self.used[choice.class]];
+        let call = self.next_member(choice);
         self.used[choice.class] += 1;
         self.undo.push(Undo::Used(choice.class));
         let Ok(changes) = self.execute(call, choice.succeeded, gap.revision) else {
@@ -459,19 +475,25 @@ impl<'a> Replay<'a> {
                 .request
                 .txn()
                 .is_none_or(|txn| txn.branch(choice.succeeded).iter().any(is_range_delete));
-        let has_puts = gap.puts.keys().all(|(key, value)| {
-            self.store.cells.get(*key).is_some_and(|Cell { kv, .. }| {
-                kv.modified == Some(gap.revision)
-                    && (value.is_none() || kv.value.as_ref() == *value)
-            })
-        });
+        let has_puts = gap.puts.keys().all(|put| self.has_put(gap, *put));
         if !has_puts || changes.is_empty() && !may_delete_unnamed {
             return Ok(false);
         }
 
+        self.check_gap(gap, &changes).map(|()| true)
+    }
+
+    fn has_put(&self, gap: &Slot<'a>, (key, value): (&Key, Option<&Data>)) -> bool {
+        self.store.cells.get(key).is_some_and(|Cell { kv, .. }| {
+            kv.modified == Some(gap.revision) && (value.is_none() || kv.value.as_ref() == value)
+        })
+    }
+
+    /// Compares the observations of a gap with the changes that were just applied to it.
+    fn check_gap(&mut self, gap: &Slot<'a>, changes: &[Change]) -> Result<(), Violation> {
         // A watch without an event says the least about the writer, so it is checked last.
         let (delivering, silent) = gap.watches.split_at(gap.delivering());
-        self.check_watches(delivering, gap, &changes)?;
+        self.check_watches(delivering, gap, changes)?;
         self.read(gap)?;
 
         for Change { key, .. } in changes.iter().filter(|change| change.is_certain) {
@@ -480,13 +502,13 @@ impl<'a> Replay<'a> {
                     format!("the key changed, but mod_revision {modified} was observed later");
                 return Err(Guarantee::Linearizable
                     .broken(gap.revision, why)
+                    .through(Mistake::WrongValue)
                     .on(key)
                     .by([observer]));
             }
         }
 
-        self.check_watches(silent, gap, &changes)?;
-        Ok(true)
+        self.check_watches(silent, gap, changes)
     }
 
     /// Applies a revision whose writer, if any, is acknowledged.
@@ -520,7 +542,10 @@ impl<'a> Replay<'a> {
             let is_attached = |it: &Cell| lease != 0 && it.is_certain && it.kv.lease == Some(lease);
             if let Some((key, cell)) = self.store.cells.iter().find(|it| is_attached(it.1)) {
                 let why = format!("the key survived the revocation of its lease {lease}");
-                let violation = Guarantee::Lease.broken(slot.revision, why).on(key);
+                let violation = Guarantee::Lease
+                    .broken(slot.revision, why)
+                    .through(Mistake::SurvivingKey)
+                    .on(key);
                 return Err(violation
                     .by([call.operation])
                     .by(self.log.writer_of(cell.modified_max)));
@@ -549,22 +574,38 @@ impl<'a> Replay<'a> {
         succeeded: bool,
         revision: i64,
     ) -> Result<Vec<Change>, Violation> {
+        self.check_leases(call, succeeded, revision)?;
+        self.apply(call, succeeded, revision)
+    }
+
+    fn check_leases(&self, call: &Call, succeeded: bool, revision: i64) -> Result<(), Violation> {
+        for step in call.request.txn().map_or(&[][..], |txn| txn.branch(succeeded)) {
+            if let Step::Put { key, lease, .. } = step
+                && !self.may_be_live(*lease, revision)
+            {
+                let why = format!("a put succeeded with lease {lease}, which does not exist");
+                return Err(Guarantee::Lease
+                    .broken(revision, why)
+                    .through(Mistake::DeadLease)
+                    .on(key));
+            }
+        }
+        Ok(())
+    }
+
+    fn apply(
+        &mut self,
+        call: &Call,
+        succeeded: bool,
+        revision: i64,
+    ) -> Result<Vec<Change>, Violation> {
         match &call.request {
             Request::Txn(txn) => {
-                for step in txn.branch(succeeded) {
-                    if let Step::Put { key, lease, .. } = step
-                        && !self.may_be_live(*lease, revision)
-                    {
-                        let why =
-                            format!("a put succeeded with lease {lease}, which does not exist");
-                        return Err(Guarantee::Lease.broken(revision, why).on(key));
-                    }
-                }
                 self.store.txn(txn, succeeded, call.success().map(|it| &it.results[..]), revision)
             }
             Request::Revoke(lease) => {
                 self.note_revoked(*lease, revision);
-                Ok(self.store.revoke(*lease))
+                Ok(self.store.revoke(*lease, revision))
             }
             Request::Compact(_) | Request::Grant(_) => Ok(Vec::new()),
         }
@@ -572,11 +613,11 @@ impl<'a> Replay<'a> {
 
     /// Whether the put that creates `revision` may use a lease.
     fn may_be_live(&self, lease: i64, revision: i64) -> bool {
-        if lease == 0 || !self.log.is_complete {
+        if lease == 0 || !self.log.is_complete || self.log.excused.allows(Mistake::DeadLease) {
             return true;
         }
         let grants = self.log.grants.get(&lease).map_or(&[][..], Vec::as_slice);
-        let revoked = self.revoked.range((lease, 0)..=(lease, i64::MAX)).next_back().map(|it| it.1);
+        let revoked = self.last_revocation(lease);
         let may_predate = self.store.has_unnamed_keys;
         let may_be_reused = grants.len() > 1 || may_predate;
         let is_in_force = |grant: &&Call| {
@@ -585,6 +626,13 @@ impl<'a> Replay<'a> {
                 && grant.revision().is_none_or(|at| (revoked.unwrap_or(0)..revision).contains(&at))
         };
         may_predate && revoked.is_none() || grants.iter().any(is_in_force)
+    }
+
+    fn last_revocation(&self, lease: i64) -> Option<i64> {
+        self.revoked
+            .range((lease, 0)..=(lease, i64::MAX))
+            .next_back()
+            .map(|(_, revision)| *revision)
     }
 
     fn note_revoked(&mut self, lease: i64, revision: i64) {
