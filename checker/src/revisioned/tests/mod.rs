@@ -32,6 +32,10 @@ fn judged(ops: &[Op]) -> Judgement {
 
 /// Checks a history with a budget of about two million steps.
 fn judged_with(ops: &[Op], window: usize) -> Judgement {
+    judged_within(ops, window, 1_000)
+}
+
+fn judged_within(ops: &[Op], window: usize, polls_max: u32) -> Judgement {
     let mut events = Vec::new();
     for (process, op) in (0..).zip(ops) {
         events.push((op.span.0, EventKind::Invoke, process, op.f, &op.input));
@@ -44,7 +48,7 @@ fn judged_with(ops: &[Op], window: usize) -> Judgement {
         builder.push(Event { line, process, kind, f, key: None, value, failure: None }).unwrap();
     }
     let polls = AtomicU32::new(0);
-    let should_stop = || polls.fetch_add(1, Ordering::Relaxed) > 1_000;
+    let should_stop = || polls.fetch_add(1, Ordering::Relaxed) > polls_max;
     examination::judge(
         builder.finish().operations(),
         window,
@@ -210,6 +214,46 @@ fn the_window_changes_no_verdict() {
         violations += u64::from(full.violation.is_some());
     }
     assert!((seeds / 5..seeds * 4 / 5).contains(&violations), "{violations} violations");
+}
+
+#[test]
+fn a_valid_history_stays_valid_with_few_replies_and_fields() {
+    for seed in 0..seed_count(400) {
+        let random = &mut Random::new(seed);
+        let mut ops = oracle::generate(random, 16, 2, 50, "none");
+        ops.iter_mut().flat_map(|op| &mut op.output).for_each(|it| oracle::thin(it, random));
+        let judgement = judged_with(&ops, [0, 1, WINDOW][random.below(3)]);
+        assert_eq!(summary(&judgement), "valid", "seed {seed}\n{}", shown(&ops));
+    }
+}
+
+#[test]
+fn the_model_is_recognised_by_an_operation_and_one_of_its_fields() {
+    let recognises = |f: &str, value: &str| {
+        let (kind, f, value) = (EventKind::Ok, f.into(), Value::Other(value.into()));
+        super::is_characteristic(&Event {
+            line: 1,
+            process: 0,
+            kind,
+            f,
+            key: None,
+            value,
+            failure: None,
+        })
+    };
+    assert!(recognises("range", r#"{"kvs":[],"revision":1}"#));
+    assert!(!recognises("range", r#"{"kvs":[]}"#) && !recognises("read", r#"{"revision":1}"#));
+}
+
+#[test]
+fn a_budget_that_ends_beside_a_violation_makes_the_findings_partial() {
+    // The budget is polled once for decoding, and once for each replay.
+    let ops = sequential([
+        r#"put {"key":"a","value":1} {"revision":2}"#,
+        r#"range {"key":"a"} {"revision":2,"kvs":[]}"#,
+    ]);
+    let found = [0, 1].map(|polls| summary(&judged_within(&ops, WINDOW, polls)));
+    assert_eq!(found, ["unknown", "linearizable (missing key) at 2, partial"]);
 }
 
 #[test]

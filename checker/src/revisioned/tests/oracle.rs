@@ -273,6 +273,19 @@ fn extends(store: &Naive, rest: &[&Op], watch: &Op) -> bool {
     })
 }
 
+/// Removes some optional fields from the key-value pairs and counts of a reply.
+pub fn thin(json: &mut Json, random: &mut Random) {
+    match json {
+        Json::Array(items) => items.iter_mut().for_each(|it| thin(it, random)),
+        Json::Object(fields) => fields.retain(|name, value| {
+            thin(value, random);
+            let is_optional = name == "count" || TARGETS.contains(&&**name);
+            !is_optional || random.chance(50)
+        }),
+        _ => {}
+    }
+}
+
 /// Changes one number or boolean, or removes one list item.
 pub fn corrupt(json: &mut Json, random: &mut Random) {
     match json {
