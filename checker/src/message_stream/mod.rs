@@ -71,8 +71,8 @@ pub struct Judgement {
     pub doubt: Option<String>,
     /// The first doubt that cannot be the consequence of a violation in the same stream.
     pub unrelated_doubt: Option<String>,
-    /// The number of streams that were checked only up to an anomaly that left their order unknown.
-    pub diverged: usize,
+    /// The number of operations after an anomaly that left the order of their stream unknown.
+    pub unexamined: usize,
     /// The number of streams.
     pub streams: usize,
     /// The number of streams neither dropped nor fully scanned, in which a loss may go undetected.
@@ -187,7 +187,7 @@ fn check_stream(
 
     // Every rule relies on the log, so after an anomaly of the log they apply only to earlier replies.
     let mut checked = check_safety(&calls, false, totals, found);
-    totals.diverged += usize::from(matches!(checked, Err(Problem::Divergence(..))));
+    let mut examined = calls.len();
     loop {
         match checked {
             Ok(()) => return Ok(progress::check(&calls, has_settled, found)),
@@ -195,7 +195,11 @@ fn check_stream(
             Err(Problem::Divergence(violation, time)) => {
                 found.0.retain(|later| later.anomaly != violation.anomaly);
                 found.0.push(*violation);
-                checked = check_safety(&call::parse_all(operations, time)?, true, totals, found);
+
+                let earlier = call::parse_all(operations, time)?;
+                totals.unexamined += examined - earlier.len();
+                examined = earlier.len();
+                checked = check_safety(&earlier, true, totals, found);
             }
         }
     }

@@ -19,8 +19,7 @@ use super::log::{self, Log};
 use super::order::{self, Deadlines};
 use super::replay::Replay;
 use super::request::{Call, Key, Requests, Watch};
-use super::violation::last_line;
-use super::{Divergence, Guarantee, Judgement, Mistake, Stop, Violation};
+use super::{Guarantee, Judgement, Mistake, Stop, Violation};
 use super::{cut, decode, overwritten, past, unexplained, watch};
 use crate::budget::{Account, Budget, Exhausted, Meter};
 use crate::history::Operation;
@@ -43,6 +42,8 @@ struct Examination<'a> {
     /// The violations that need no replay.
     found: Vec<Violation>,
     replayed: Vec<Replayed>,
+    /// The operations of which an observation was withdrawn.
+    unexamined: FxHashSet<usize>,
     judgement: Judgement,
 }
 
@@ -78,10 +79,12 @@ pub(super) fn judge(operations: &[Operation], window: usize, budget: &Budget<'_>
         excused: Excused::default(),
         found: Vec::new(),
         replayed: Vec::new(),
+        unexamined: FxHashSet::default(),
         judgement,
     };
     let exhausted = examination.run(window, &new_meter).err();
-    let Examination { found, replayed, mut judgement, .. } = examination;
+    let Examination { found, replayed, unexamined, mut judgement, .. } = examination;
+    judgement.unexamined = unexamined.len();
 
     let mut violations = distinct(found, &replayed);
     violations.iter_mut().for_each(|it| it.finish(operations, &watches));
@@ -228,7 +231,7 @@ impl Examination<'_> {
     }
 
     fn check_real_time(&mut self) {
-        let Examination { operations, calls, watches, found, judgement, .. } = self;
+        let Examination { operations, calls, watches, .. } = self;
         let polls = watches.iter().filter(|watch| !watch.is_untimed).flat_map(|watch| &watch.polls);
         let watched = polls.filter_map(|poll| {
             Some((operations[poll.operation].completed?.position, poll.reached, poll.operation))
@@ -238,21 +241,22 @@ impl Examination<'_> {
         if let Some((violation, position)) = order::reused_revision(calls, &reached) {
             let revision = violation.revision;
             cut::at_position(calls, watches.to_mut(), operations, position, revision);
-            let line = last_line(&operations[violation.observers[0]]);
-            judgement.divergence = Some(Divergence { revision, line });
-            found.push(violation);
+            self.diverge(revision, position);
+            self.found.push(violation);
         }
-        order::stale_revisions(calls, &reached, found);
+        order::stale_revisions(&mut self.calls, &reached, &mut self.found);
     }
 
     fn cut_at(&mut self, revision: i64, scope: &Scope) {
-        let (deadline, proof) = scope.deadlines.of(revision);
+        let (deadline, _) = scope.deadlines.of(revision);
         cut::at_revision(&mut self.calls, self.watches.to_mut(), revision, deadline);
+        self.diverge(revision, deadline);
+    }
 
-        let proof = proof.map(|at| &self.operations[at]).or(self.operations.last());
-        let earlier = self.judgement.divergence.map_or(u64::MAX, |it| it.line);
-        let line = proof.map_or(1, last_line).min(earlier);
-        self.judgement.divergence = Some(Divergence { revision, line });
+    fn diverge(&mut self, revision: i64, position: u64) {
+        let first = self.operations.partition_point(|it| it.invoked.position < position);
+        self.unexamined.extend(first..self.operations.len());
+        self.judgement.divergence = Some(revision);
     }
 
     /// The first violation among the remaining observations.
@@ -309,6 +313,8 @@ impl Examination<'_> {
         let watch = self.watches.iter().position(|it| violation.observers.contains(&it.operation));
         let has_withdrawn = if let Some(at) = watch {
             let watches = self.watches.to_mut();
+            let later = watches[at].polls.iter().filter(|it| it.reached > violation.revision);
+            self.unexamined.extend(later.map(|it| it.operation));
             watches[at].excused.extend(key);
             if watches[at].excused.len() >= FAULTY_KEYS_MAX {
                 watches.remove(at);
@@ -317,14 +323,24 @@ impl Examination<'_> {
         } else {
             let mut earlier = self.replayed.iter().map(|it| &it.violation);
             let recurs = earlier.any(|it| it.kind() == violation.kind() && it.key == violation.key);
-            self.excused.add(
-                violation.mistake,
-                key,
-                if recurs { i64::MAX } else { replayed.next_put },
-            )
+            let known = if recurs { i64::MAX } else { replayed.next_put };
+            self.note_unexamined(violation, known);
+            self.excused.add(violation.mistake, key, known)
         };
         self.replayed.push(replayed);
         has_withdrawn
+    }
+
+    /// Notes the other calls on a violation's key, up to the revision `known`.
+    fn note_unexamined(&mut self, violation: &Violation, known: i64) {
+        let Some(key) = violation.key.as_deref().map(Key::from) else { return };
+        for call in self.calls.iter().filter(|it| !violation.operations.contains(&it.operation)) {
+            let is_excused =
+                call.revision().is_some_and(|it| (violation.revision..known).contains(&it));
+            if is_excused && call.request.steps().any(|step| step.covers(&key)) {
+                self.unexamined.insert(call.operation);
+            }
+        }
     }
 
     /// Adds the reads of overwritten states that no other violation accounts for.

@@ -86,8 +86,12 @@ pub struct Judgement {
     pub violation: Option<Violation>,
     /// Further violations, by revision: the first of each kind on each key.
     pub others: Vec<Violation>,
-    /// If set, a violation left the rest of the history undefined.
-    pub divergence: Option<Divergence>,
+    /// The revision from which a violation left the history undefined, for example because replicas
+    /// number their writes differently from there on.
+    pub divergence: Option<i64>,
+    /// The number of operations that were not fully checked, because they follow the divergence or a
+    /// violation on their key.
+    pub unexamined: usize,
     /// Whether a limit or the budget ended the search for further violations.
     pub is_partial: bool,
     /// If set, the reason why the history is not proved valid even if no violation was found.
@@ -104,17 +108,6 @@ pub struct Judgement {
     pub watches: usize,
     /// The number of events that the watches delivered.
     pub watch_events: usize,
-}
-
-/// The point from which revisions no longer identify states, for example because replicas number
-/// their writes differently.
-#[derive(Clone, Copy, Debug)]
-#[non_exhaustive]
-pub struct Divergence {
-    /// The first revision that may be affected.
-    pub revision: i64,
-    /// The line of the history from which replies were not replayed.
-    pub line: u64,
 }
 
 /// Why a check ends early.

@@ -506,10 +506,11 @@ fn an_eviction_by_a_rejected_publish_is_no_loss() {
         publish(3, Json::Null),
         ("read", json!({ "from": 1, "limit": 1 }), json!({ "messages": [message(2)] })),
         ("read", json!({}), json!({ "messages": [message(3)] })),
+        publish(4, json!({ "sequence": 4 })),
     ];
-    let Judgement { violations, diverged, .. } = judged(&recorded("s", &steps), true);
+    let Judgement { violations, unexamined, .. } = judged(&recorded("s", &steps), true);
     assert_eq!(
-        (Vec::from_iter(violations.iter().map(|it| it.anomaly)), diverged),
+        (Vec::from_iter(violations.iter().map(|it| it.anomaly)), unexamined),
         (vec!["aborted-read"], 1)
     );
 }

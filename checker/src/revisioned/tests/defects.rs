@@ -142,7 +142,7 @@ fn a_second_defect_removes_no_finding_and_is_listed_unless_it_follows_a_divergen
         assert!(!both.is_partial, "{context}");
 
         // A refused transaction of the correct part may have been applied too.
-        let divergence = both.divergence.map_or(i64::MAX, |it| it.revision);
+        let divergence = both.divergence.unwrap_or(i64::MAX);
         if second == "txn-atomic" && divergence <= alone.revision {
             assert!(found.iter().any(|it| it == second), "{context}");
         } else if alone.divergence.is_some() {

@@ -78,7 +78,7 @@ fn summary(judgement: &Judgement) -> String {
     let mut parts = Vec::from_iter(
         violations(judgement).map(|it| format!("{} at {}", signature(it), it.revision)),
     );
-    parts.extend(judgement.divergence.map(|it| format!("diverges at {}", it.revision)));
+    parts.extend(judgement.divergence.map(|it| format!("diverges at {it}")));
     parts.extend(judgement.is_partial.then(|| "partial".to_owned()));
     if parts.is_empty() { verdict(judgement).to_owned() } else { parts.join(", ") }
 }
@@ -113,10 +113,25 @@ fn each_case_has_exactly_its_findings() {
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
 }
 
-/// The first violation of the case with this title.
-fn finding(title: &str) -> Violation {
+fn judged_case(title: &str) -> Judgement {
     let case = include_str!("cases.txt").split("\n\n").find(|it| it.contains(title)).unwrap();
-    judged(&sequential(case.lines().skip(1))).violation.unwrap()
+    judged(&sequential(case.lines().skip(1)))
+}
+
+fn finding(title: &str) -> Violation {
+    judged_case(title).violation.unwrap()
+}
+
+#[test]
+fn the_operations_that_a_violation_withdraws_are_counted() {
+    for (title, count) in [
+        ("a later rollback", 1),
+        ("only a repetition", 0),
+        ("a faulty watch is checked", 1),
+        ("a lost key is read twice", 1),
+    ] {
+        assert_eq!(judged_case(title).unexamined, count, "{title}");
+    }
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use checker::history::{HistoryBuilder, Operation};
+use checker::history::{HistoryBuilder, Operation, Outcome};
 use checker::message_stream::{self, Judgement, NAME, Violation};
 use results::evidence::Evidence;
 use results::history::{HistoryReader, HistorySource};
@@ -13,7 +13,7 @@ use super::findings::Extent;
 use super::quiescence::QuiescentReads;
 use super::revisioned::abridged;
 use super::tally::Origin;
-use crate::judge::signature::anomaly;
+use crate::judge::finding::{Examined, Finding, Findings};
 use crate::judge::watch::{Ended, Watch};
 use crate::judge::{HistoryJudged, Init, JudgeError};
 use crate::words::plural;
@@ -55,8 +55,17 @@ pub fn judge(
     Ok(HistoryJudged { checks, failures: Vec::new(), tally, extent, stats })
 }
 
-fn check(Judgement { violations, doubt, streams, messages, .. }: &Judgement) -> Check {
-    match (anomaly::combine(violations.iter().map(finding)), doubt) {
+fn check(judgement: &Judgement) -> Check {
+    let Judgement { violations, doubt, streams, messages, .. } = judgement;
+    let examined = match &judgement.unrelated_doubt {
+        Some(doubt) => {
+            Examined::Partial { rest: format!("an undecided stream ({})", abridged(doubt)) }
+        }
+        None => Examined::EachKey { unexamined: judgement.unexamined as u64 },
+    };
+
+    let findings = Findings { all: violations.iter().map(finding).collect(), examined };
+    match (findings.into_check(), doubt) {
         (Some(check), _) => check,
         (_, Some(doubt)) => Check::new(NAME, CheckVerdict::Unknown, abridged(doubt)),
         _ if *messages == 0 => Check::new(NAME, CheckVerdict::Unknown, "no message was stored"),
@@ -68,11 +77,17 @@ fn check(Judgement { violations, doubt, streams, messages, .. }: &Judgement) -> 
     }
 }
 
-fn finding(violation: &Violation) -> Check {
+fn finding(violation: &Violation) -> Finding {
     let mut evidence = Evidence::of_operations(&violation.operations);
     evidence.operations.iter_mut().for_each(|it| *it = abridged(it));
     evidence.anomaly = Some(violation.anomaly.to_owned());
     evidence.circumstance = violation.circumstance.map(str::to_owned);
     let reason = abridged(&format!("{} in {}", violation.anomaly, violation.why));
-    Check::new(NAME, CheckVerdict::Violation, reason).with_evidence(evidence.into())
+
+    // The onset of a series of failed attempts is its first attempt, which is looked up later.
+    let has_reply = violation.operations.iter().any(|it| matches!(it.outcome, Outcome::Ok(_)));
+    Finding {
+        onset_line: has_reply.then_some(violation.line),
+        ..Finding::of_anomaly(NAME, reason, evidence)
+    }
 }

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use checker::budget::Budget;
-use checker::history::{Event, History, HistoryBuilder, HistoryError, Operation};
+use checker::history::{Event, History, HistoryBuilder, HistoryError, Operation, Outcome};
 use checker::model::ModelKind;
 use checker::revisioned::{self, Judgement, NAME, OPERATIONS, Violation};
 use checker::value::Value;
@@ -18,7 +18,8 @@ use super::events::{self, EventSink};
 use super::findings::{self, Extent};
 use super::model::Model;
 use super::tally::Origin;
-use crate::judge::signature::anomaly;
+use crate::judge::finding::{Examined, Finding, Findings};
+use crate::judge::signature::Signature;
 use crate::judge::watch::{Ended, Watch};
 use crate::judge::{CheckerChoice, HistoryJudged, HistoryRules, Init, JudgeError};
 use crate::words::truncate;
@@ -108,17 +109,15 @@ pub fn judge(
         // A truncated event log is still a prefix of the history. A truncated etcd report is not in
         // time order, so it may lack any write.
         let lacks_writes = !is_in_line_order && (tally.is_truncated || tally.torn_line.is_some());
-        let violations = judgement.violation.iter().chain(&judgement.others);
-        let check =
-            match anomaly::combine(violations.map(|it| finding(it, &history, source, origin))) {
-                Some(_) if lacks_writes => unknown(
-                    "responses contradict each other, but a file is truncated: the missing \
+        let check = match all_findings(&judgement, &history, source, origin).into_check() {
+            Some(_) if lacks_writes => unknown(
+                "responses contradict each other, but a file is truncated: the missing \
                  operations may explain them"
-                        .to_owned(),
-                ),
-                Some(check) => check,
-                None => without_violation(&judgement, tally.invoked, watch),
-            };
+                    .to_owned(),
+            ),
+            Some(check) => check,
+            None => without_violation(&judgement, tally.invoked, watch),
+        };
 
         not_covered = listed(&judgement);
         stats.insert("keys".to_owned(), judgement.keys.into());
@@ -173,42 +172,102 @@ fn without_violation(judgement: &Judgement, operations: u64, watch: &Watch) -> C
     Check::new(NAME, CheckVerdict::Valid, reason)
 }
 
+fn all_findings(
+    judgement: &Judgement,
+    history: &History,
+    source: &HistorySource,
+    origin: Origin,
+) -> Findings {
+    let violations = || judgement.violation.iter().chain(&judgement.others);
+    let cited = violations().flat_map(|it| &it.operations).map(|at| &history.operations()[*at]);
+    let lines: BTreeSet<u64> = cited.flat_map(findings::lines).collect();
+    let nodes = match origin {
+        Origin::Run { .. } if !lines.is_empty() => nodes(source, &lines),
+        _ => BTreeMap::new(),
+    };
+
+    let all = violations().map(|it| finding(it, history, source, &nodes)).collect();
+    Findings { all, examined: examined(judgement) }
+}
+
+fn examined(judgement: &Judgement) -> Examined {
+    if let Some(doubt) = &judgement.doubt {
+        return Examined::Partial { rest: format!("undecided operations ({})", abridged(doubt)) };
+    }
+    if judgement.is_partial {
+        return Examined::Partial {
+            rest: "the revisions beyond the limits of the search".to_owned(),
+        };
+    }
+
+    let unexamined = judgement.unexamined as u64;
+    match judgement.divergence {
+        Some(first) => {
+            Examined::UpTo { unexamined, rest: format!("the revisions from {first} on") }
+        }
+        // Some rules, such as those of compactions and counts, are reported once for all keys.
+        None => Examined::EachKind.and(Examined::EachKey { unexamined }),
+    }
+}
+
 fn finding(
     violation: &Violation,
     history: &History,
     source: &HistorySource,
-    origin: Origin,
-) -> Check {
-    let Violation { guarantee, revision, key, why, .. } = violation;
-    let on_key = key.as_ref().map_or_else(String::new, |key| format!(", key {}", Value::text(key)));
+    nodes: &BTreeMap<u64, NodeId>,
+) -> Finding {
+    let Violation { guarantee, revision, key, .. } = violation;
     let operations = violation.operations.iter().map(|at| &history.operations()[*at]);
-    let lines: Vec<Vec<u64>> = operations.clone().map(findings::lines).collect();
-    let nodes = match origin {
-        Origin::Run { .. } => nodes(source, &lines.concat()),
-        Origin::File => BTreeMap::new(),
-    };
     let node_of = |it: &Operation| nodes.get(&it.completed.unwrap_or(it.invoked).line);
-    let observers = violation.observers.iter().filter_map(|at| node_of(&history.operations()[*at]));
-    let observers = Vec::from_iter(observers.map(NodeId::as_str).collect::<BTreeSet<_>>());
-    let on_nodes = match observers.is_empty() {
-        true => String::new(),
-        false => format!(" on {}", observers.join(" and ")),
-    };
-    let reason =
-        format!("{} violated{on_nodes} at revision {revision}{on_key}: {why}", guarantee.name());
+    let observers = violation.observers.iter().map(|at| &history.operations()[*at]);
+    let observers: BTreeSet<&NodeId> = observers.filter_map(node_of).collect();
+    let replies = operations.clone().filter(|it| matches!(it.outcome, Outcome::Ok(_)));
+    let others = replies.filter_map(node_of).filter(|it| !observers.contains(it)).collect();
+    let reason = reason(violation, &observers, &others);
+
     let mut evidence = Evidence::of_operations(operations.clone());
     evidence.operations = operations.clone().map(|it| sentence(it, source)).collect();
     evidence.add_notes(operations.map(|it| node_of(it).map(|node| format!("at {node}"))));
     evidence.guarantee = Some(guarantee.name().to_owned());
+    evidence.circumstance = violation.refinement().map(str::to_owned);
     evidence.revision = Some(*revision);
     evidence.key.clone_from(key);
-    evidence.nodes = observers.into_iter().map(NodeId::new).collect();
-    Check::new(NAME, CheckVerdict::Violation, abridged(&reason)).with_evidence(evidence.into())
+    evidence.nodes = observers.into_iter().cloned().collect();
+
+    // Earlier versions guessed the writer of an unexplained revision, and named what that guess broke.
+    let aliases: BTreeSet<&str> =
+        violation.alternatives.iter().filter(|it| *it != guarantee).map(|it| it.name()).collect();
+    Finding {
+        aliases: aliases.into_iter().map(|it| Signature::of_anomaly(NAME, it, None)).collect(),
+        keys: key.iter().map(|key| Value::text(key).to_string()).collect(),
+        onset_line: Some(violation.line),
+        ..Finding::of_anomaly(NAME, reason, evidence)
+    }
+}
+
+/// `others` served the replies that the `observers` contradict. Either side may be the faulty one.
+fn reason(
+    violation: &Violation,
+    observers: &BTreeSet<&NodeId>,
+    others: &BTreeSet<&NodeId>,
+) -> String {
+    let named = |lead: &str, nodes: &BTreeSet<&NodeId>| match nodes.is_empty() {
+        true => String::new(),
+        false => {
+            format!("{lead} {}", Vec::from_iter(nodes.iter().map(|it| it.as_str())).join(" and "))
+        }
+    };
+
+    let Violation { guarantee, revision, key, why, .. } = violation;
+    let (name, on_nodes) = (guarantee.name(), named(" on", observers));
+    let on_key = key.as_ref().map_or_else(String::new, |key| format!(", key {}", Value::text(key)));
+    abridged(&format!("{name} violated{on_nodes} at revision {revision}{on_key}: {why}"))
+        + &named("; this contradicts a reply of", others)
 }
 
 /// The nodes that these lines of a run's history name. They only annotate a finding, so errors are
 /// ignored.
-fn nodes(source: &HistorySource, lines: &[u64]) -> BTreeMap<u64, NodeId> {
+fn nodes(source: &HistorySource, lines: &BTreeSet<u64>) -> BTreeMap<u64, NodeId> {
     let mut nodes = BTreeMap::new();
     let read = read_messages(source.name(), &mut |line, messages| {
         nodes.extend(messages.node.filter(|_| lines.contains(&line)).map(|node| (line, node)));
