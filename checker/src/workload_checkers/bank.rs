@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Anomaly, CheckOutcome, Checker, HasSettled, ok_value};
+use super::{Anomalies, Anomaly, Checker, Coverage, HasSettled, ok_value};
 use crate::history::Operation;
 use crate::value::Value;
 
@@ -57,7 +57,7 @@ pub(super) struct Bank {
     reads: u64,
     /// Empty reads before the first non-empty one.
     early_reads: u64,
-    bad_balance: Option<Anomaly>,
+    wrong_balances: Anomalies,
     /// The first balance that is not a number.
     malformed: Option<String>,
 }
@@ -174,22 +174,22 @@ impl Bank {
         let (total, sum) = (format_amount(total), format_amount(*sum));
         let why = format!("wrong total: the balances summed to {total}{when}, and later to {sum}");
         let operations = before.into_iter().chain([read]).cloned().collect();
-        Some(Ok(Anomaly { name: "wrong-total", why, operations }))
+        Some(Ok(Anomaly::new("wrong-total", why, operations)))
     }
 
     /// Money in an account that neither existed at the start nor took part in a transfer.
-    fn unexpected_account(&self) -> Option<Anomaly> {
+    fn unexpected_accounts(&self) -> impl Iterator<Item = Anomaly> {
         let existed = |account: &String| match &self.start {
             Start::Unknown => false,
             Start::Each(_) => true,
             Start::Accounts(accounts) => accounts.contains_key(account),
         };
-        self.read.iter().filter(|_| !self.has_opaque_transfer).find_map(|(account, read)| {
+        self.read.iter().filter(|_| !self.has_opaque_transfer).filter_map(move |(account, read)| {
             let read =
                 read.as_ref().filter(|_| !existed(account) && !self.expected.contains(account))?;
             let why =
                 format!("unexpected account: {account} holds money, but no transfer names it");
-            Some(Anomaly { name: "unexpected-account", why, operations: vec![read.clone()] })
+            Some(Anomaly::new("unexpected-account", why, vec![read.clone()]))
         })
     }
 }
@@ -228,12 +228,14 @@ impl Checker for Bank {
                 }
             };
 
-            if let Some(held) =
-                problem.filter(|_| !self.allows_overdrafts && self.bad_balance.is_none())
-            {
+            if let Some(held) = problem.filter(|_| !self.allows_overdrafts) {
                 let why = format!("account {account} holds {held}");
-                let operations = vec![operation.clone()];
-                self.bad_balance = Some(Anomaly { name: "wrong-balance", why, operations });
+                let anomaly = Anomaly::new("wrong-balance", why, vec![operation.clone()]);
+                self.wrong_balances.push(anomaly.refined(if amount < 0 {
+                    "negative"
+                } else {
+                    "nil"
+                }));
             }
 
             sum += amount;
@@ -257,7 +259,7 @@ impl Checker for Bank {
         opening.into_iter().chain(early).collect()
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>, found: &mut Vec<Anomaly>) -> CheckOutcome {
+    fn finish(self: Box<Self>, _: HasSettled<'_>, found: &mut Anomalies) -> Coverage {
         let doubt = match self.wrong_total().transpose() {
             Err(why) => Some(why),
             Ok(total) => {
@@ -265,13 +267,11 @@ impl Checker for Bank {
                 self.malformed.clone()
             }
         };
-        found.extend(self.bad_balance.clone().into_iter().chain(self.unexpected_account()));
+        found.extend(self.wrong_balances.all.iter().cloned().chain(self.unexpected_accounts()));
         match doubt {
-            Some(why) => CheckOutcome::Unknown(why),
-            _ if self.reads == 0 => {
-                CheckOutcome::Unknown("the accounts were never read".to_owned())
-            }
-            _ => CheckOutcome::Holds(format!("{} reads returned the same total", self.reads)),
+            Some(why) => Err(why),
+            _ if self.reads == 0 => Err("the accounts were never read".to_owned()),
+            _ => Ok(format!("{} reads returned the same total", self.reads)),
         }
     }
 }

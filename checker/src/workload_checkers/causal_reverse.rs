@@ -7,7 +7,7 @@
 
 use rustc_hash::FxHashMap;
 
-use super::{Anomaly, CheckOutcome, Checker, HasSettled, elements, ok_value};
+use super::{Anomalies, Anomaly, Checker, Coverage, HasSettled, elements, ok_value};
 use crate::history::{Operation, Outcome};
 use crate::value::Value;
 
@@ -39,16 +39,14 @@ impl Checker for CausalReverse {
         }
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>, _: &mut Vec<Anomaly>) -> CheckOutcome {
+    fn finish(self: Box<Self>, _: HasSettled<'_>, found: &mut Anomalies) -> Coverage {
         let CausalReverse { writes, indices, reads, duplicate } = *self;
         if let Some(value) = duplicate {
             let why = format!("{value} was written twice: causal-reverse requires unique values");
-            return CheckOutcome::Unknown(why);
+            return Err(why);
         }
         if reads.is_empty() || writes.is_empty() {
-            return CheckOutcome::Unknown(
-                "the history lacks writes or successful reads".to_owned(),
-            );
+            return Err("the history lacks writes or successful reads".to_owned());
         }
 
         let ended = |write: &Operation| match ok_value(write) {
@@ -63,7 +61,7 @@ impl Checker for CausalReverse {
             if let Some(value) = items.iter().find(|item| !indices.contains_key(item)) {
                 let why =
                     format!("unexpected element: a read returned {value}, which was never written");
-                return CheckOutcome::Violated { why, operations: vec![read.clone()] };
+                found.push(Anomaly::new("unexpected-element", why, vec![read.clone()]));
             }
 
             let seen = || items.iter().filter_map(|item| indices.get(item).copied());
@@ -85,12 +83,12 @@ impl Checker for CausalReverse {
                 writes[last].input, writes[*missing].input
             );
             let operations = vec![writes[*missing].clone(), writes[last].clone(), read.clone()];
-            return CheckOutcome::Violated { why, operations };
+            found.push(Anomaly::new("reversal", why, operations));
         }
 
         if let Some(malformed) = reads.iter().find_map(|read| elements(read).err()) {
-            return CheckOutcome::Unknown(malformed);
+            return Err(malformed);
         }
-        CheckOutcome::Holds(format!("{} writes, {} reads", writes.len(), reads.len()))
+        Ok(format!("{} writes, {} reads", writes.len(), reads.len()))
     }
 }

@@ -1,6 +1,6 @@
 //! Maelstrom's echo checker: each reply equals its request.
 
-use super::{Anomaly, CheckOutcome, Checker, HasSettled, ok_value};
+use super::{Anomalies, Anomaly, Checker, Coverage, HasSettled, ok_value};
 use crate::history::Operation;
 
 #[derive(Default)]
@@ -19,13 +19,11 @@ impl Checker for Echo {
         }
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>, _: &mut Vec<Anomaly>) -> CheckOutcome {
-        match self.wrong {
-            Some(wrong) => CheckOutcome::Violated {
-                why: format!("{} was sent, but the echo differs", wrong.input),
-                operations: vec![wrong],
-            },
-            None => CheckOutcome::Holds(format!("{} echoes", self.echoes)),
+    fn finish(self: Box<Self>, _: HasSettled<'_>, found: &mut Anomalies) -> Coverage {
+        if let Some(wrong) = self.wrong {
+            let why = format!("{} was sent, but the echo differs", wrong.input);
+            found.push(Anomaly::new("", why, vec![wrong]));
         }
+        Ok(format!("{} echoes", self.echoes))
     }
 }

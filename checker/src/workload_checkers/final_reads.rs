@@ -42,9 +42,11 @@ impl FinalReads {
         }
     }
 
-    /// The last reads that were invoked after all updates.
+    /// The last reads that were invoked after all updates, in completion order.
     pub fn finals(&self) -> Vec<&Operation> {
         let began = |read: &&Operation| read.invoked.position >= self.changed;
-        self.by_process.values().filter(began).collect()
+        let mut finals = Vec::from_iter(self.by_process.values().filter(began));
+        finals.sort_by_key(|read| read.completed);
+        finals
     }
 }

@@ -7,7 +7,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::attempts::Attempts;
 use super::final_reads::{FinalReads, Role};
-use super::{Anomaly, CheckOutcome, Checker, HasSettled, NOT_CONVERGED, elements, listed};
+use super::{Anomalies, Anomaly, Checker, Coverage, HasSettled, NOT_CONVERGED, elements, listed};
 use crate::history::{Operation, Outcome};
 use crate::value::Value;
 
@@ -55,21 +55,15 @@ impl Checker for GSet {
         self.has_duplicates.then(|| limit.to_owned()).into_iter().collect()
     }
 
-    fn finish(
-        self: Box<Self>,
-        has_settled: HasSettled<'_>,
-        found: &mut Vec<Anomaly>,
-    ) -> CheckOutcome {
+    fn finish(self: Box<Self>, has_settled: HasSettled<'_>, found: &mut Anomalies) -> Coverage {
         found.extend(self.attempts.unexplained(self.observed.iter()));
         if let Some(malformed) = self.malformed {
-            return CheckOutcome::Unknown(malformed);
+            return Err(malformed);
         }
 
         let last = self.reads.finals();
         if last.is_empty() {
-            return CheckOutcome::Unknown(
-                "there is no read after the last element was added".to_owned(),
-            );
+            return Err("there is no read after the last element was added".to_owned());
         }
 
         let mut inconclusive = None;
@@ -96,7 +90,8 @@ impl Checker for GSet {
                 );
                 if has_settled(read) {
                     let operations = vec![(*first).clone(), (*read).clone()];
-                    found.push(Anomaly { name: "lost-element", why, operations });
+                    found.push(Anomaly::new("lost-element", why, operations));
+                    inconclusive = None;
                     break;
                 }
                 inconclusive.get_or_insert(why);
@@ -104,8 +99,8 @@ impl Checker for GSet {
         }
 
         match inconclusive {
-            Some(why) => CheckOutcome::Unknown(format!("{why}{NOT_CONVERGED}")),
-            None => CheckOutcome::Holds(format!(
+            Some(why) => Err(format!("{why}{NOT_CONVERGED}")),
+            None => Ok(format!(
                 "{} elements, in the final reads of {} clients",
                 self.added.len(),
                 last.len()

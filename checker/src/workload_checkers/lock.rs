@@ -8,9 +8,9 @@
 //!
 //! Two sorted sweeps, O(n log n).
 
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::{Anomaly, CheckOutcome, Checker, HasSettled};
+use super::{Anomalies, Anomaly, Checker, Coverage, HasSettled};
 use crate::history::{Operation, Outcome};
 use crate::value::Value;
 
@@ -32,8 +32,12 @@ pub(super) struct Lock {
 impl Lock {
     /// The first `acquire` that was refused while no client can have held the lock.
     fn spurious_refusal(&self) -> Option<Operation> {
-        let token = |operation: &Operation| match &operation.outcome {
-            Outcome::Ok(token) => self.free.get(token).copied().unwrap_or(u64::MAX),
+        // The earliest release of a token says nothing about a later holder of the same token.
+        let mut tokens = FxHashSet::default();
+        let mut token = |operation: &Operation| match &operation.outcome {
+            Outcome::Ok(token) if tokens.insert(token.clone()) => {
+                self.free.get(token).copied().unwrap_or(u64::MAX)
+            }
             _ => u64::MAX,
         };
         // The intervals in which the lock was possibly held.
@@ -104,11 +108,11 @@ impl Checker for Lock {
         }
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>, found: &mut Vec<Anomaly>) -> CheckOutcome {
+    fn finish(self: Box<Self>, _: HasSettled<'_>, found: &mut Anomalies) -> Coverage {
         let spurious_refusal = self.spurious_refusal();
         let Lock { mut acquired, released, malformed, .. } = *self;
         if let Some(malformed) = malformed {
-            return CheckOutcome::Unknown(malformed);
+            return Err(malformed);
         }
 
         let token = |operation: &Operation| match &operation.outcome {
@@ -123,7 +127,6 @@ impl Checker for Lock {
         // The holder whose release is invoked last, and the holder of the greatest token.
         let mut longest: Option<(u64, Operation)> = None;
         let mut greatest: Option<Operation> = None;
-        let (mut has_overlap, mut has_disorder) = (false, false);
         for operation in acquired {
             if let Some((until, holder)) = &longest
                 && *until > ended(&operation)
@@ -134,17 +137,13 @@ impl Checker for Lock {
                     token(holder),
                     token(&operation)
                 );
-                if !std::mem::replace(&mut has_overlap, true) {
-                    let operations = vec![holder.clone(), operation];
-                    found.push(Anomaly { name: "two-holders", why, operations });
-                }
+                found.push(Anomaly::new("two-holders", why, vec![holder.clone(), operation]));
                 // Concurrent holders have no order that their tokens could contradict.
                 continue;
             }
 
             if let Some(before) = &greatest
                 && token(before) >= token(&operation)
-                && !std::mem::replace(&mut has_disorder, true)
             {
                 let why = format!(
                     "fencing tokens do not increase: {} was followed by {}",
@@ -152,7 +151,7 @@ impl Checker for Lock {
                     token(&operation)
                 );
                 let operations = vec![before.clone(), operation.clone()];
-                found.push(Anomaly { name: "token-order", why, operations });
+                found.push(Anomaly::new("token-order", why, operations));
             }
 
             let until = released.get(&Value::Int(token(&operation))).copied().unwrap_or(u64::MAX);
@@ -164,16 +163,14 @@ impl Checker for Lock {
             }
         }
 
-        // The intervals in which the lock was possibly held are looked up by token, which requires
-        // distinct tokens. So report a spurious refusal only if there is no other anomaly.
-        if let Some(refused) = spurious_refusal.filter(|_| !has_overlap && !has_disorder) {
+        if let Some(refused) = spurious_refusal {
             let why = "an acquire was refused although no client can have held the lock".to_owned();
-            found.push(Anomaly { name: "refusal", why, operations: vec![refused] });
+            found.push(Anomaly::new("refusal", why, vec![refused]));
         }
 
         match count {
-            0 => CheckOutcome::Holds("the lock was never acquired".to_owned()),
-            _ => CheckOutcome::Holds(format!("{count} holders, none concurrent")),
+            0 => Ok("the lock was never acquired".to_owned()),
+            _ => Ok(format!("{count} holders, none concurrent")),
         }
     }
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::{Anomaly, CheckOutcome, Checker, HasSettled, ok_value};
+use super::{Anomalies, Anomaly, Checker, Coverage, HasSettled, ok_value};
 use crate::history::{Operation, Outcome};
 use crate::transactions::mismatch;
 use crate::value::Value;
@@ -26,7 +26,7 @@ pub(super) struct LongFork {
     reads: u64,
     /// The value of each key, with the first operation that wrote or read it.
     values: FxHashMap<Value, (Value, Operation)>,
-    two_values: Option<CheckOutcome>,
+    two_values: Option<Anomaly>,
     /// Whether some transaction both reads and writes.
     has_mixed: bool,
     malformed: Option<String>,
@@ -72,7 +72,7 @@ impl Checker for LongFork {
             if known != value && self.two_values.is_none() {
                 let why = format!("{key} is written once, but has the values {known} and {value}");
                 let operations = vec![first.clone(), operation.clone()];
-                self.two_values = Some(CheckOutcome::Violated { why, operations });
+                self.two_values = Some(Anomaly::new("two-values", why, operations));
             }
         }
 
@@ -116,20 +116,18 @@ impl Checker for LongFork {
         limits.into_iter().filter(|(applies, _)| *applies).map(named).collect()
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>, _: &mut Vec<Anomaly>) -> CheckOutcome {
-        match (self.duplicate, self.fork) {
-            (Some(key), _) => CheckOutcome::Unknown(format!(
-                "{key} was written twice: long-fork requires one write per key"
-            )),
-            (None, Some(operations)) => CheckOutcome::Violated {
-                why: "long fork: two reads each observed a write that the other missed".to_owned(),
-                operations: operations.into(),
-            },
-            (None, None) => self.two_values.unwrap_or(match (self.malformed, self.reads) {
-                (Some(malformed), _) => CheckOutcome::Unknown(malformed),
-                (None, 0) => CheckOutcome::Unknown("nothing was read".to_owned()),
-                (None, reads) => CheckOutcome::Holds(format!("{reads} reads")),
-            }),
+    fn finish(self: Box<Self>, _: HasSettled<'_>, found: &mut Anomalies) -> Coverage {
+        if let Some(key) = self.duplicate {
+            return Err(format!("{key} was written twice: long-fork requires one write per key"));
+        }
+
+        let why = "long fork: two reads each observed a write that the other missed";
+        found.extend(self.fork.map(|reads| Anomaly::new("fork", why.to_owned(), reads.into())));
+        found.extend(self.two_values);
+        match (self.malformed, self.reads) {
+            (Some(malformed), _) => Err(malformed),
+            (None, 0) => Err("nothing was read".to_owned()),
+            (None, reads) => Ok(format!("{reads} reads")),
         }
     }
 }

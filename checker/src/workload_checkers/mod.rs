@@ -14,9 +14,13 @@ use rustc_hash::FxHashMap;
 use crate::history::{Event, EventKind, HistoryError, Name, Operation, Outcome, Point};
 use crate::value::Value;
 
+use anomaly::Anomalies;
+
+pub use anomaly::Anomaly;
 pub use bank::Opening;
 pub use pn_counter::Sums;
 
+mod anomaly;
 mod attempts;
 mod bank;
 mod causal_reverse;
@@ -156,7 +160,7 @@ impl CheckerKind {
         self.operations().is_none_or(|names| names.contains(&f)) || foreign.contains(&f)
     }
 
-    /// Whether later events can refute a violation, so that a truncated history proves none.
+    /// Whether later events can refute a lost element, so that a truncated history proves none.
     pub fn needs_complete_history(self) -> bool {
         matches!(self, CheckerKind::SetFull | CheckerKind::TotalQueue)
     }
@@ -218,7 +222,7 @@ pub enum CheckOutcome {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Conclusion {
-    /// The worst result of any key.
+    /// The earliest violation, or else the worst result of any key.
     pub answer: CheckOutcome,
     /// If `answer` is a violation, the further violations: the first of each kind on each key.
     pub others: Vec<CheckOutcome>,
@@ -227,6 +231,13 @@ pub struct Conclusion {
     pub anomalies: Vec<Option<&'static str>>,
     /// Parts of the history that were not checked, each as a noun phrase.
     pub not_covered: Vec<String>,
+    /// The first violation of each kind on each key, the earliest first. `answer`, `others` and
+    /// `anomalies` are views of this list.
+    pub violations: Vec<Anomaly>,
+    /// Why a violation may have been missed, even beside those listed.
+    pub doubt: Option<String>,
+    /// Whether observers disagree about a key's state, so that its later operations are not judged.
+    pub has_diverged: bool,
 }
 
 /// Maximum length of the lists in a finding or a conclusion.
@@ -238,15 +249,8 @@ type HasSettled<'a> = &'a dyn Fn(&Operation) -> bool;
 /// The suffix of a reason when a final read came too early to prove a loss.
 const NOT_CONVERGED: &str = ", but the system may not have had time to converge";
 
-/// A classified violation.
-#[derive(Clone)]
-struct Anomaly {
-    /// The anomaly's name. It must not change, because it is part of the failure signatures that
-    /// users store in their files.
-    name: &'static str,
-    why: String,
-    operations: Vec<Operation>,
-}
+/// A summary of the operations checked, or the reason why an anomaly may have been missed.
+type Coverage = Result<String, String>;
 
 /// Checks the operations on one key.
 trait Checker: Send {
@@ -264,13 +268,8 @@ trait Checker: Send {
         Vec::new()
     }
 
-    /// The result, after the last operation. A checker that classifies its violations adds them to
-    /// `found` instead, where they override the result.
-    fn finish(
-        self: Box<Self>,
-        has_settled: HasSettled<'_>,
-        found: &mut Vec<Anomaly>,
-    ) -> CheckOutcome;
+    /// Adds the violations to `found`, after the last operation.
+    fn finish(self: Box<Self>, has_settled: HasSettled<'_>, found: &mut Anomalies) -> Coverage;
 }
 
 /// Runs a workload checker on a stream of events. Each key is checked independently.
@@ -373,23 +372,28 @@ impl WorkloadChecker {
         let limits: BTreeSet<String> =
             self.keys.values().flat_map(|checker| checker.not_covered()).collect();
         let not_covered = limits.into_iter().take(LISTED_MAX).collect();
-        let mut violations = Vec::new();
-        let rest = self.check_keys(has_settled, &mut violations);
-        let (anomalies, mut others): (Vec<_>, Vec<_>) = violations.into_iter().unzip();
-        let answer = if others.is_empty() { rest } else { others.remove(0) };
-        Conclusion { answer, others, anomalies, not_covered }
+
+        let mut found = Anomalies::default();
+        let coverage = self.check_keys(has_settled, &mut found);
+        let Anomalies { all: mut violations, has_diverged, .. } = found;
+        violations.sort_by_key(Anomaly::onset);
+
+        let doubt = coverage.clone().err();
+        let anomalies =
+            violations.iter().map(|it| (!it.name.is_empty()).then_some(it.name)).collect();
+        let mut outcomes = (violations.iter().cloned())
+            .map(|Anomaly { why, operations, .. }| CheckOutcome::Violated { why, operations });
+        let rest = coverage.map_or_else(CheckOutcome::Unknown, CheckOutcome::Holds);
+        let (answer, others) = (outcomes.next().unwrap_or(rest), outcomes.collect());
+        Conclusion { answer, others, anomalies, not_covered, violations, doubt, has_diverged }
     }
 
-    /// Collects the violations of all keys, and returns the worst of the other results.
-    fn check_keys(
-        self,
-        has_settled: HasSettled<'_>,
-        violations: &mut Vec<(Option<&'static str>, CheckOutcome)>,
-    ) -> CheckOutcome {
+    /// Collects the violations of all keys.
+    fn check_keys(self, has_settled: HasSettled<'_>, all: &mut Anomalies) -> Coverage {
         if let (Some((line, f)), Some(names)) = (&self.foreign, self.kind.operations()) {
             // An operation that is not part of the workload may have changed the state in any way.
             let names = names.join(", ");
-            return CheckOutcome::Unknown(format!(
+            return Err(format!(
                 "line {line}: {f} is not an operation of {}; expected one of: {names}",
                 self.kind
             ));
@@ -402,26 +406,28 @@ impl WorkloadChecker {
         let mut unknown = None;
         let mut holds = None;
         for (key, checker) in keys {
-            let key = key.map_or_else(String::new, |key| format!("key {key}: "));
-            let mut found = Vec::new();
-            let last = checker.finish(has_settled, &mut found);
-            let mut add = |name, why: String, operations| {
-                let why = format!("{key}{why}");
-                violations.push((name, CheckOutcome::Violated { why, operations }));
-            };
-            found.into_iter().for_each(|it| add(Some(it.name), it.why, it.operations));
-            match last {
-                CheckOutcome::Violated { why, operations } => add(None, why, operations),
-                CheckOutcome::Unknown(why) => _ = unknown.get_or_insert(format!("{key}{why}")),
-                CheckOutcome::Holds(summary) => _ = holds.get_or_insert(summary),
+            let place = key.as_ref().map_or_else(String::new, |key| format!("key {key}: "));
+            let mut found = Anomalies::default();
+            match checker.finish(has_settled, &mut found) {
+                Err(why) => _ = unknown.get_or_insert(format!("{place}{why}")),
+                Ok(summary) => _ = holds.get_or_insert(summary),
+            }
+
+            all.has_diverged |= found.has_diverged;
+            for it in found.all {
+                all.push_again(Anomaly {
+                    why: format!("{place}{}", it.why),
+                    key: key.clone().or(it.key),
+                    ..it
+                });
             }
         }
 
         match (unknown, holds) {
-            (Some(why), _) => CheckOutcome::Unknown(why),
-            (None, Some(_)) if count > 1 => CheckOutcome::Holds(format!("{count} keys")),
-            (None, Some(summary)) => CheckOutcome::Holds(summary),
-            (None, None) => CheckOutcome::Unknown("the history has no operations".to_owned()),
+            (Some(why), _) => Err(why),
+            (None, Some(_)) if count > 1 => Ok(format!("{count} keys")),
+            (None, Some(summary)) => Ok(summary),
+            (None, None) => Err("the history has no operations".to_owned()),
         }
     }
 }

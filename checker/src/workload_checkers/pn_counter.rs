@@ -5,7 +5,7 @@
 //! plus the subset sums, whose number is capped.
 
 use super::final_reads::{FinalReads, Role};
-use super::{Anomaly, CheckOutcome, Checker, HasSettled, NOT_CONVERGED, ok_value};
+use super::{Anomalies, Anomaly, Checker, Coverage, HasSettled, NOT_CONVERGED, ok_value};
 use crate::history::{Operation, Outcome};
 use crate::value::Value;
 
@@ -71,7 +71,7 @@ pub(super) struct PnCounter {
 impl PnCounter {
     /// Finds a read outside the possible range. Even a stale read must lie between the sum of the
     /// negative deltas and the sum of the positive deltas that were invoked before it completed.
-    fn out_of_bounds(&mut self) -> Option<CheckOutcome> {
+    fn out_of_bounds(&mut self) -> Option<Anomaly> {
         self.attempts.sort_unstable();
         let mut attempts = self.attempts.iter().peekable();
         let (mut least, mut greatest) = (0_i128, 0_i128);
@@ -80,12 +80,12 @@ impl PnCounter {
             while let Some((_, added)) = attempts.next_if(|(invoked, _)| *invoked < end) {
                 *(if *added < 0 { &mut least } else { &mut greatest }) += i128::from(*added);
             }
-            (!(least..=greatest).contains(&(*value).into())).then(|| CheckOutcome::Violated {
-                why: format!(
+            (!(least..=greatest).contains(&(*value).into())).then(|| {
+                let why = format!(
                     "read out of bounds: a read returned {value}, but the adds invoked by then \
                      allow {least} to {greatest}"
-                ),
-                operations: vec![read.clone()],
+                );
+                Anomaly::new("out-of-bounds", why, vec![read.clone()])
             })
         })
     }
@@ -122,22 +122,19 @@ impl Checker for PnCounter {
         }
     }
 
-    fn finish(
-        mut self: Box<Self>,
-        has_settled: HasSettled<'_>,
-        _: &mut Vec<Anomaly>,
-    ) -> CheckOutcome {
+    fn finish(mut self: Box<Self>, has_settled: HasSettled<'_>, found: &mut Anomalies) -> Coverage {
         if let Some(malformed) = self.malformed {
-            return CheckOutcome::Unknown(malformed);
+            return Err(malformed);
         }
-        if let Some(violation) = self.out_of_bounds() {
-            return violation;
-        }
+        found.extend(self.out_of_bounds());
 
+        let deltas = || self.attempts.iter().map(|(_, delta)| i128::from(*delta));
+        let bounds =
+            deltas().map(|it| it.min(0)).sum::<i128>()..=deltas().map(|it| it.max(0)).sum();
         let sums = Sums::new(self.acknowledged, &self.indeterminate);
         let last = self.reads.finals();
         if last.is_empty() {
-            return CheckOutcome::Unknown("there is no read after the last addition".to_owned());
+            return Err("there is no read after the last addition".to_owned());
         }
 
         let count = last.len();
@@ -148,7 +145,8 @@ impl Checker for PnCounter {
                 Some(Value::Null) => Some(0),
                 value => value.and_then(Value::as_int),
             };
-            if value.is_none_or(|value| !sums.have(value.into())) {
+            // A value out of bounds has its own finding.
+            if value.map(i128::from).is_none_or(|it| bounds.contains(&it) && !sums.have(it)) {
                 let shown = ok_value(read).map_or_else(String::new, ToString::to_string);
                 let others = match self.indeterminate.len() {
                     0 => String::new(),
@@ -160,17 +158,17 @@ impl Checker for PnCounter {
                     self.acknowledged
                 );
                 if has_settled(read) {
-                    return CheckOutcome::Violated { why, operations: vec![read.clone()] };
+                    found.push(Anomaly::new("wrong-final-value", why, vec![read.clone()]));
+                    inconclusive = None;
+                    break;
                 }
                 inconclusive.get_or_insert(why);
             }
         }
 
         match inconclusive.map(|why| why + NOT_CONVERGED).or(self.malformed_read) {
-            Some(why) => CheckOutcome::Unknown(why),
-            None => {
-                CheckOutcome::Holds(format!("the final reads of {count} clients returned the sum"))
-            }
+            Some(why) => Err(why),
+            None => Ok(format!("the final reads of {count} clients returned the sum")),
         }
     }
 }

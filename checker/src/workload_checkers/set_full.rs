@@ -7,7 +7,7 @@
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::attempts::Attempts;
-use super::{Anomaly, CheckOutcome, Checker, HasSettled, elements, listed, ok_value};
+use super::{Anomalies, Anomaly, Checker, Coverage, HasSettled, elements, listed, ok_value};
 use crate::history::Operation;
 use crate::value::Value;
 
@@ -85,18 +85,18 @@ impl Checker for SetFull {
         late.into_iter().chain(stale).collect()
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>, found: &mut Vec<Anomaly>) -> CheckOutcome {
+    fn finish(self: Box<Self>, _: HasSettled<'_>, found: &mut Anomalies) -> Coverage {
         if let Some((value, read)) = self.duplicate.clone() {
             let why = format!("duplicate element: a read returned {value} twice");
-            found.push(Anomaly { name: "duplicate", why, operations: vec![read] });
+            found.push(Anomaly::new("duplicate", why, vec![read]));
         }
         let observed = self.known.iter().map(|(value, (_, first))| (value, first));
         found.extend(self.attempts.unexplained(observed));
         if let Some(malformed) = self.malformed {
-            return CheckOutcome::Unknown(malformed);
+            return Err(malformed);
         }
         let Some(last) = &self.last else {
-            return CheckOutcome::Unknown("the set was never read".to_owned());
+            return Err("the set was never read".to_owned());
         };
         let mut lost = self.missing(last);
         // An element that was never added is unexpected, and does not count as lost.
@@ -109,13 +109,13 @@ impl Checker for SetFull {
                 listed(lost.iter().map(|(value, _)| *value))
             );
             let operations = vec![witness.clone(), last.clone()];
-            found.push(Anomaly { name: "lost-element", why, operations });
+            found.push(Anomaly::new("lost-element", why, operations));
         }
         match elements(last).unwrap_or_default().len() {
-            0 => CheckOutcome::Unknown(
-                "the last read is empty, and no element was expected".to_owned(),
-            ),
-            count => CheckOutcome::Holds(format!("{count} elements in the last read, none lost")),
+            0 if lost.is_empty() => {
+                Err("the last read is empty, and no element was expected".to_owned())
+            }
+            count => Ok(format!("{count} elements in the last read, none lost")),
         }
     }
 }

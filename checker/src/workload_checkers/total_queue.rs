@@ -7,7 +7,7 @@
 use rustc_hash::FxHashMap;
 
 use super::attempts::Attempts;
-use super::{Anomaly, CheckOutcome, Checker, HasSettled, elements, listed};
+use super::{Anomalies, Anomaly, Checker, Coverage, HasSettled, elements, listed};
 use crate::history::{Failure, Operation, Outcome};
 use crate::value::Value;
 
@@ -55,7 +55,7 @@ impl Checker for TotalQueue {
     fn observe(&mut self, operation: Operation) {
         let empties = Some(operation.invoked.position);
         match (&*operation.f, &operation.outcome) {
-            ("enqueue", Outcome::Failed(_)) => {}
+            ("enqueue", Outcome::Failed(_)) => self.attempts.observe(&operation),
             ("enqueue", outcome) => {
                 self.attempts.observe(&operation);
                 let is_acknowledged = matches!(outcome, Outcome::Ok(_));
@@ -121,7 +121,7 @@ impl Checker for TotalQueue {
         duplicate.into_iter().chain(opaque).collect()
     }
 
-    fn finish(mut self: Box<Self>, _: HasSettled<'_>, found: &mut Vec<Anomaly>) -> CheckOutcome {
+    fn finish(mut self: Box<Self>, _: HasSettled<'_>, found: &mut Anomalies) -> Coverage {
         let mut elements: Vec<(Value, Element)> = self.elements.into_iter().collect();
         elements.sort_by(|(one, _), (other, _)| one.cmp(other));
 
@@ -139,8 +139,8 @@ impl Checker for TotalQueue {
         let lost: Vec<&(Value, Element)> =
             elements.iter().filter(|(_, it)| it.enqueued > it.dequeued).collect();
         let summary = match elements.iter().map(|(_, it)| it.dequeued).sum::<u64>() {
-            0 => CheckOutcome::Unknown("nothing was dequeued".to_owned()),
-            count => CheckOutcome::Holds(format!("{count} elements were dequeued")),
+            0 => Err("nothing was dequeued".to_owned()),
+            count => Ok(format!("{count} elements were dequeued")),
         };
         let Some((value, _)) = lost.first() else { return summary };
 
@@ -154,8 +154,9 @@ impl Checker for TotalQueue {
         };
 
         let gone: Vec<&(Value, Element)> = lost.iter().filter(is_emptied).copied().collect();
-        let Some((first, put)) = gone.first().map(|(value, element)| (value, &element.put)) else {
-            return CheckOutcome::Unknown(format!(
+        let earliest = gone.iter().min_by_key(|(_, it)| it.put.as_ref().map(|put| put.completed));
+        let Some((first, put)) = earliest.map(|(value, element)| (value, &element.put)) else {
+            return Err(format!(
                 "{} elements were not dequeued, such as {value}, but the queue was not found empty after \
                  they were enqueued: drain it at the end",
                 count(&lost)
@@ -164,13 +165,13 @@ impl Checker for TotalQueue {
 
         let missing = count(&gone);
         if let Some(line) = self.unknown_drain {
-            return CheckOutcome::Unknown(format!(
+            return Err(format!(
                 "{missing} elements were not dequeued, such as {first}, but the drain of line {line} may \
                  have taken them"
             ));
         }
         if missing <= self.unknown {
-            return CheckOutcome::Unknown(format!(
+            return Err(format!(
                 "{missing} elements were not dequeued, such as {first}, but {} indeterminate dequeues \
                  may have taken them",
                 self.unknown
@@ -180,7 +181,7 @@ impl Checker for TotalQueue {
         let names = listed(gone.iter().map(|(value, _)| value));
         let why = format!("lost elements: {names} were enqueued but never dequeued");
         let operations = put.iter().cloned().collect();
-        found.push(Anomaly { name: "lost-element", why, operations });
-        summary
+        found.push(Anomaly::new("lost-element", why, operations));
+        Ok(format!("{missing} elements were lost"))
     }
 }

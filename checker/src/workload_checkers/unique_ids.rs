@@ -2,7 +2,7 @@
 
 use rustc_hash::FxHashMap;
 
-use super::{Anomaly, CheckOutcome, Checker, HasSettled, ok_value};
+use super::{Anomalies, Anomaly, Checker, Coverage, HasSettled, ok_value};
 use crate::history::{Operation, Point};
 use crate::value::Value;
 
@@ -27,20 +27,17 @@ impl Checker for UniqueIds {
         }
     }
 
-    fn finish(self: Box<Self>, _: HasSettled<'_>, _: &mut Vec<Anomaly>) -> CheckOutcome {
-        match self.duplicate {
-            Some(((process, invoked, completed), again)) => {
-                let first = Operation { process, invoked, completed, ..again.clone() };
-                let why = match ok_value(&again) {
-                    Some(id) => format!("{id} was generated twice"),
-                    None => "an identifier was generated twice".to_owned(),
-                };
-                CheckOutcome::Violated { why, operations: vec![first, again] }
-            }
-            None if self.origins.is_empty() => {
-                CheckOutcome::Unknown("no identifier was generated".to_owned())
-            }
-            None => CheckOutcome::Holds(format!("{} identifiers", self.origins.len())),
+    fn finish(self: Box<Self>, _: HasSettled<'_>, found: &mut Anomalies) -> Coverage {
+        if let Some(((process, invoked, completed), again)) = self.duplicate
+            && let Some(id) = ok_value(&again)
+        {
+            let first = Operation { process, invoked, completed, ..again.clone() };
+            found.push(Anomaly::new("", format!("{id} was generated twice"), vec![first, again]));
+        }
+
+        match self.origins.len() {
+            0 => Err("no identifier was generated".to_owned()),
+            count => Ok(format!("{count} identifiers")),
         }
     }
 }

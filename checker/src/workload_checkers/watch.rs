@@ -4,13 +4,17 @@
 //! number (from 1) and a value. The sequence must agree with the real-time order of the appends. A
 //! watcher may lag, so a missing change is a violation only if a later change was seen, or the
 //! system had time to converge. O(n log n), plus a scan of the appends per final watch.
+//!
+//! Once two watchers disagree about a change, the sequence is undefined. The changes seen until then
+//! are still checked, and later replies only for gaps.
 
 use std::collections::BTreeMap;
 
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
+use super::anomaly::{FAILED_WRITE, LATER_WRITE, NEVER_WRITTEN};
 use super::final_reads::{FinalReads, Role};
-use super::{Anomaly, CheckOutcome, Checker, HasSettled, NOT_CONVERGED, ok_value};
+use super::{Anomalies, Anomaly, Checker, Coverage, HasSettled, NOT_CONVERGED, ok_value};
 use crate::history::{Operation, Outcome};
 use crate::value::Value;
 
@@ -22,7 +26,8 @@ pub(super) struct Watch {
     seen: BTreeMap<i64, (Value, Operation)>,
     numbers: FxHashMap<Value, i64>,
     last_watches: FinalReads,
-    violation: Option<Anomaly>,
+    /// The anomalies that replies show without the appends.
+    found: Anomalies,
     malformed: Option<String>,
 }
 
@@ -39,108 +44,127 @@ impl Watch {
             return;
         };
 
-        for (due, (number, value)) in (after.saturating_add(1)..).zip(changes) {
-            if number != due {
-                let why = format!(
-                    "gap in a watch: after {} changes, change {number} was returned",
-                    due - 1
-                );
-                return self.report("gap", why, vec![operation.clone()]);
-            }
+        let mut numbered = (after.saturating_add(1)..).zip(&changes);
+        if let Some((due, (number, _))) = numbered.find(|(due, (number, _))| number != due) {
+            let why =
+                format!("gap in a watch: after {} changes, change {number} was returned", due - 1);
+            let gap = Anomaly::new("gap", why, vec![operation.clone()]);
+            self.found.push(gap.refined(if *number < due { "backward" } else { "forward" }));
+        }
 
-            if let Some((other, first)) = self.seen.get(&number)
-                && *other != value
-            {
-                let why =
-                    format!("change {number} was {other} for one watcher and {value} for another");
-                let first = first.clone();
-                return self.report("divergence", why, vec![first, operation.clone()]);
+        for (number, value) in changes {
+            if !self.found.has_diverged {
+                self.place(number, &value, operation);
             }
-
-            if let Some(other) = self.numbers.get(&value).copied().filter(|other| *other != number)
-            {
-                let first = self.seen.get(&other).map(|(_, first)| first.clone());
-                let why = format!(
-                    "{value} was delivered twice: as change {other} and as change {number}"
-                );
-                let operations = first.into_iter().chain([operation.clone()]).collect();
-                return self.report("duplicate", why, operations);
+            // A change that is delivered after a divergence is not lost either.
+            if self.found.has_diverged {
+                self.numbers.entry(value).or_insert(number);
             }
-
-            self.numbers.insert(value.clone(), number);
-            self.seen.entry(number).or_insert_with(|| (value, operation.clone()));
         }
     }
 
-    fn report(&mut self, name: &'static str, why: String, operations: Vec<Operation>) {
-        self.violation.get_or_insert(Anomaly { name, why, operations });
+    /// Adds a change to the sequence.
+    fn place(&mut self, number: i64, value: &Value, watch: &Operation) {
+        let (other, first) =
+            self.seen.entry(number).or_insert_with(|| (value.clone(), watch.clone()));
+        if other != value {
+            let why =
+                format!("change {number} was {other} for one watcher and {value} for another");
+            self.found.push(Anomaly::new("divergence", why, vec![first.clone(), watch.clone()]));
+            self.found.has_diverged = true;
+            return;
+        }
+
+        let other = *self.numbers.entry(value.clone()).or_insert(number);
+        if other != number {
+            let (_, first) = &self.seen[&other];
+            let why =
+                format!("{value} was delivered twice: as change {other} and as change {number}");
+            self.found.push(Anomaly::new("duplicate", why, vec![first.clone(), watch.clone()]));
+        }
+    }
+
+    /// The append that explains a change.
+    fn origin(
+        &self,
+        number: i64,
+        value: &Value,
+        watch: &Operation,
+    ) -> Result<&Operation, Box<Anomaly>> {
+        let (cause, why, operations) = match self.appended.get(value) {
+            None => {
+                let why = format!("{value} was seen as change {number}, but it was never appended");
+                (NEVER_WRITTEN, why, vec![watch.clone()])
+            }
+            Some(append) if matches!(append.outcome, Outcome::Failed(_)) => {
+                let why = format!("{value} was seen, but its append had failed");
+                (FAILED_WRITE, why, vec![append.clone(), watch.clone()])
+            }
+            Some(append) if precedes(watch, append) => {
+                let why = format!("{value} was seen before it was appended");
+                (LATER_WRITE, why, vec![watch.clone(), append.clone()])
+            }
+            Some(append) => return Ok(append),
+        };
+        Err(Anomaly::new("unexpected-change", why, operations).refined(cause).into())
     }
 
     /// Checks the sequence of changes against the appends.
-    fn order(&self) -> Option<Anomaly> {
-        let unexpected = |why, operations| Anomaly { name: "unexpected-change", why, operations };
-        // Scans backwards, tracking the earliest completion among the appends of later changes.
-        let mut earliest: Option<(u64, &Value)> = None;
-        for (number, (value, seen)) in self.seen.iter().rev() {
-            let Some(append) = self.appended.get(value) else {
-                let why = format!("{value} was seen as change {number}, but it was never appended");
-                return Some(unexpected(why, vec![seen.clone()]));
+    fn check_order(&self, found: &mut Anomalies) {
+        // The append that was invoked last: among the changes so far, and among those before the
+        // first hole in the sequence.
+        let (mut latest, mut before_hole): (Option<&Operation>, _) = (None, None);
+        let (mut placed, mut has_hole) = (FxHashSet::default(), false);
+        for ((&number, (value, watch)), due) in self.seen.iter().zip(1..) {
+            has_hole |= number != due;
+            let append = match self.origin(number, value, watch) {
+                Ok(append) => append,
+                Err(unexpected) => {
+                    found.push(*unexpected);
+                    continue;
+                }
             };
-            if matches!(append.outcome, Outcome::Failed(_)) {
-                let why = format!("{value} was seen, but its append had failed");
-                return Some(unexpected(why, vec![append.clone(), seen.clone()]));
+            // A repeated change has its own finding.
+            if found.has("duplicate") && !placed.insert(value) {
+                continue;
             }
 
-            let began = append.invoked.position;
-            if seen.completed.is_some_and(|end| end.position < began) {
-                let why = format!("{value} was seen before it was appended");
-                return Some(unexpected(why, vec![seen.clone(), append.clone()]));
+            if let Some(earlier) = latest.filter(|earlier| precedes(append, earlier)) {
+                let why =
+                    format!("{value} was appended before {}, and seen after it", earlier.input);
+                found.push(Anomaly::new("reordering", why, vec![append.clone(), earlier.clone()]));
             }
-            if let Some((ended, later)) = earliest
-                && ended < began
-            {
-                let why = format!("{later} was appended before {value}, and seen after it");
-                let later = self.appended[later].clone();
-                let operations = vec![later, append.clone()];
-                return Some(Anomaly { name: "reordering", why, operations });
-            }
-
-            let ended = append.completed.filter(|_| matches!(append.outcome, Outcome::Ok(_)));
-            if let Some(ended) = ended.map(|end| end.position)
-                && earliest.is_none_or(|(earliest, _)| ended < earliest)
-            {
-                earliest = Some((ended, value));
+            latest = latest.into_iter().chain([append]).max_by_key(|it| it.invoked);
+            if !has_hole {
+                before_hole = latest;
             }
         }
 
-        // A change is provably lost only if the observed sequence has no holes.
-        let is_contiguous = self.seen.keys().zip(1..).all(|(number, due)| *number == due);
-        let latest = self
-            .seen
-            .values()
-            .filter_map(|(value, _)| Some((self.appended.get(value)?.invoked.position, value)));
-        let (began, latest) = latest.max()?;
+        found.extend(before_hole.and_then(|latest| self.skipped(latest)));
+    }
 
-        let is_lost = |append: &&Operation| {
-            matches!(append.outcome, Outcome::Ok(_))
-                && append.completed.is_some_and(|end| end.position < began)
-                && !self.numbers.contains_key(&append.input)
-        };
+    /// The first acknowledged change that precedes `latest`, but that no watcher saw.
+    fn skipped(&self, latest: &Operation) -> Option<Anomaly> {
+        let is_lost =
+            |it: &&Operation| precedes(it, latest) && !self.numbers.contains_key(&it.input);
         let lost = self.appended.values().filter(is_lost).min_by_key(|append| append.invoked)?;
-        let why = format!("{} was appended before {latest}, and was never seen", lost.input);
-        let operations = vec![lost.clone(), self.appended[latest].clone()];
-        is_contiguous.then_some(Anomaly { name: "lost-change", why, operations })
+
+        // The first change that overtook it.
+        let mut appends = self.seen.values().filter_map(|(value, _)| self.appended.get(value));
+        let later = appends.find(|it| precedes(lost, it))?;
+        let why = format!("{} was appended before {}, and was never seen", lost.input, later.input);
+        Some(Anomaly::new("lost-change", why, vec![lost.clone(), later.clone()]))
     }
 
     /// An acknowledged change that a watcher has not seen, although its final watch returned
-    /// nothing.
-    fn missing(&self) -> Option<(String, &Operation, &Operation)> {
+    /// nothing. With `has_holes`, a change that nobody saw may lie in a gap that has its own finding.
+    fn missing(&self, has_holes: bool) -> Option<(String, &Operation, &Operation)> {
         self.last_watches.finals().into_iter().find_map(|watch| {
             let is_empty = ok_value(watch)?.items().is_some_and(<[Value]>::is_empty);
             let seen = watch.input.as_int().filter(|_| is_empty)?;
             let is_missing = |append: &&Operation| {
                 matches!(append.outcome, Outcome::Ok(_))
-                    && self.numbers.get(&append.input).is_none_or(|number| *number > seen)
+                    && self.numbers.get(&append.input).map_or(!has_holes, |number| *number > seen)
             };
             let missing = self.appended.values().filter(is_missing);
             let first = missing.min_by_key(|append| append.invoked)?;
@@ -152,6 +176,11 @@ impl Watch {
             Some((why, first, watch))
         })
     }
+}
+
+/// Whether `one` succeeded before `other` was invoked.
+fn precedes(one: &Operation, other: &Operation) -> bool {
+    ok_value(one).and(one.completed).is_some_and(|end| end < other.invoked)
 }
 
 fn pair(change: &Value) -> Option<(i64, Value)> {
@@ -178,28 +207,26 @@ impl Checker for Watch {
         }
     }
 
-    fn finish(
-        self: Box<Self>,
-        has_settled: HasSettled<'_>,
-        found: &mut Vec<Anomaly>,
-    ) -> CheckOutcome {
+    fn finish(mut self: Box<Self>, has_settled: HasSettled<'_>, found: &mut Anomalies) -> Coverage {
         if let Some(malformed) = self.malformed {
-            return CheckOutcome::Unknown(malformed);
+            return Err(malformed);
         }
-        // The checker does not record the rest of a reply after a violation, so the changes in that
-        // part would wrongly appear lost.
-        if let Some(anomaly) = self.violation {
-            found.push(anomaly);
-            return CheckOutcome::Unknown("the sequence of changes is unknown".to_owned());
-        }
-        found.extend(self.order());
-        if let Some((why, append, watch)) = self.missing() {
-            if !has_settled(watch) {
-                return CheckOutcome::Unknown(format!("{why}{NOT_CONVERGED}"));
+
+        *found = std::mem::take(&mut self.found);
+        self.check_order(found);
+
+        let has_holes =
+            found.has("gap") && self.seen.keys().zip(1..).any(|(number, due)| *number != due);
+        if !found.has_diverged
+            && let Some((why, append, watch)) = self.missing(has_holes)
+        {
+            if has_settled(watch) {
+                let operations = vec![append.clone(), watch.clone()];
+                found.push_again(Anomaly::new("lost-change", why, operations));
+            } else if !found.has("lost-change") {
+                return Err(format!("{why}{NOT_CONVERGED}"));
             }
-            let operations = vec![append.clone(), watch.clone()];
-            found.push(Anomaly { name: "lost-change", why, operations });
         }
-        CheckOutcome::Holds(format!("{} changes, each seen once in one order", self.seen.len()))
+        Ok(format!("{} changes, each seen once in one order", self.seen.len()))
     }
 }

@@ -1,10 +1,12 @@
 //! Per-client order: sends get increasing offsets, and polls skip no record.
 
+use std::ops::RangeInclusive;
+
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::Anomaly;
 use super::logs::Logs;
 use super::request::{Batch, Request};
+use super::{Anomalies, Anomaly};
 
 /// The last offset for each key, and the request that reported it.
 type Positions<'a> = FxHashMap<&'a str, (i64, &'a Request)>;
@@ -13,6 +15,8 @@ type Positions<'a> = FxHashMap<&'a str, (i64, &'a Request)>;
 pub(super) struct Client<'a> {
     sent: Positions<'a>,
     polled: Positions<'a>,
+    /// The keys and offsets that its faulty polls spanned.
+    pub faulty: Vec<RangeInclusive<(&'a str, i64)>>,
     /// The line of an `assign` after which the consumer restarted at the first offset.
     pub rewound: Option<u64>,
     /// The last `assign` or `subscribe`, and its keys.
@@ -21,7 +25,7 @@ pub(super) struct Client<'a> {
 
 impl<'a> Client<'a> {
     /// Checks the client's next request.
-    pub fn observe(&mut self, request: &'a Request, logs: &Logs<'a>) -> Result<(), Anomaly> {
+    pub fn observe(&mut self, request: &'a Request, logs: &Logs<'a>, found: &mut Anomalies) {
         if let Some(keys) = &request.assigns {
             let keys: FxHashSet<&str> = keys.iter().map(String::as_str).collect();
             if self.is_subscribed() {
@@ -33,18 +37,27 @@ impl<'a> Client<'a> {
             self.polled.retain(|key, _| keys.contains(key));
             self.assignment = Some((request, keys));
         }
-        self.check_sends(request, logs)?;
+        self.check_sends(request, logs, found);
         if request.has_unrecorded_poll && !request.is_ok() {
             // The poll may have advanced the consumer before it failed.
             self.polled.clear();
         }
         let mut own = Positions::default();
-        for batch in &request.batches {
+        for batch in request.batches.iter().filter(|it| logs.is_defined(&it.key, request)) {
             let Some((last, _)) = batch.records.last() else { continue };
             let before = own.get(&*batch.key).or(self.polled.get(&*batch.key)).copied();
             let before = before.filter(|(_, earlier)| self.continues(earlier, batch, logs));
-            check_batch(request, batch, before, logs)?;
-            own.insert(&batch.key, (*last, request));
+            let Some(anomaly) = check_batch(request, batch, before, logs) else {
+                own.insert(&batch.key, (*last, request));
+                continue;
+            };
+
+            // The consumer's position is unknown after a faulty poll.
+            let key = &*batch.key;
+            own.remove(key);
+            self.polled.remove(key);
+            self.faulty.push((key, start(batch, before).min(*last))..=(key, *last));
+            found.push(anomaly);
         }
         if request.is_ok() {
             self.polled.extend(own);
@@ -53,7 +66,6 @@ impl<'a> Client<'a> {
             // rewind it.
             self.polled.retain(|key, _| !own.contains_key(key));
         }
-        Ok(())
     }
 
     pub fn is_subscribed(&self) -> bool {
@@ -76,24 +88,29 @@ impl<'a> Client<'a> {
         keeps_position
     }
 
-    fn check_sends(&mut self, request: &'a Request, logs: &Logs<'a>) -> Result<(), Anomaly> {
-        for send in logs.committed(request) {
-            let Some(offset) = logs.offset(send) else { continue };
+    fn check_sends(&mut self, request: &'a Request, logs: &Logs<'a>, found: &mut Anomalies) {
+        for send in logs.committed(request).iter().filter(|it| logs.is_defined(&it.key, request)) {
+            let Some(offset) = send.offset.or_else(|| logs.offset(send)) else { continue };
             if let Some((before, earlier)) = self.sent.insert(&send.key, (offset, request))
                 && before >= offset
             {
                 let why = format!(
                     "a client sent a message to offset {before}, and the next to offset {offset}"
                 );
-                return Err(Anomaly::of("nonmonotonic-send", &send.key, &why, [earlier, request]));
+                found.push(Anomaly::of("nonmonotonic-send", &send.key, &why, [earlier, request]));
             }
         }
         if !request.is_ok() && !request.has_failed() {
             // An indeterminate send may take effect after the client's later sends.
             self.sent.clear();
         }
-        Ok(())
     }
+}
+
+/// The offset from which a non-empty batch has to be complete.
+fn start(batch: &Batch, before: Option<(i64, &Request)>) -> i64 {
+    let (first, _) = batch.records[0];
+    batch.from.or(before.map(|(offset, _)| offset.saturating_add(1))).unwrap_or(first)
 }
 
 /// Checks that a non-empty batch contains every known record from its start to its last offset.
@@ -102,26 +119,25 @@ fn check_batch<'a>(
     batch: &'a Batch,
     before: Option<(i64, &'a Request)>,
     logs: &Logs<'a>,
-) -> Result<(), Anomaly> {
+) -> Option<Anomaly> {
     let (key, records) = (&*batch.key, &batch.records);
     let (first, last) = (records[0].0, records[records.len() - 1].0);
-    let from = batch.from.or(before.map(|(offset, _)| offset.saturating_add(1))).unwrap_or(first);
+    let from = start(batch, before);
     let polls = before.map(|(_, earlier)| earlier).into_iter().chain([poll]);
     if first < from || !records.is_sorted_by(|one, next| one.0 < next.0) {
         let why = format!(
             "a poll from offset {from} returned an earlier offset, or offsets out of order"
         );
-        return Err(Anomaly::of("nonmonotonic-poll", key, &why, polls));
+        return Some(Anomaly::of("nonmonotonic-poll", key, &why, polls));
     }
     // Both sequences are sorted, and every polled record is in `logs.records`.
-    let mut given = records.iter().map(|(offset, _)| offset);
+    // A duplicate has its own finding, and need not be at both offsets for every consumer.
+    let mut given = records.iter().map(|(offset, _)| offset).peekable();
     let mut known = logs.records.range((key, from)..=(key, last));
-    let Some(((_, offset), (message, witness))) =
-        known.find(|((_, at), _)| given.next() != Some(at))
-    else {
-        return Ok(());
-    };
+    let ((_, offset), (message, witness)) = known.find(|((_, at), (message, _))| {
+        given.next_if_eq(&at).is_none() && !logs.is_duplicate((key, message))
+    })?;
     let why =
         format!("a poll from offset {from} to {last} skipped offset {offset}, which has {message}");
-    Err(Anomaly::of("poll-skip", key, &why, polls.chain([*witness])))
+    Some(Anomaly::of("poll-skip", key, &why, polls.chain([*witness])))
 }

@@ -48,7 +48,7 @@ impl Commits {
                 let why = format!(
                     "offset {offset} is reported as committed, but clients had committed {known}"
                 );
-                Anomaly::new("uncommitted-offset", "", &why, [operation])
+                Anomaly::in_log("uncommitted-offset", "", &why, [operation])
             })
         })
     }

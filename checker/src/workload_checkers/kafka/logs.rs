@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::Anomaly;
 use super::request::{Request, Send};
+use super::{Anomalies, Anomaly};
+use crate::history::Point;
 use crate::value::Value;
 
 /// A message, with the key of its log.
@@ -20,6 +21,10 @@ pub(super) struct Logs<'a> {
     /// The message at each known key and offset, and the first request that shows it.
     pub records: BTreeMap<(&'a str, i64), (&'a Value, &'a Request)>,
     offsets: FxHashMap<Message<'a>, i64>,
+    /// Messages that appear at several offsets.
+    duplicates: FxHashSet<Message<'a>>,
+    /// By log: the completion of the first request that contradicts one of its records.
+    diverged: FxHashMap<&'a str, Option<Point>>,
 }
 
 impl<'a> Logs<'a> {
@@ -47,6 +52,8 @@ impl<'a> Logs<'a> {
             polled,
             records: BTreeMap::new(),
             offsets: FxHashMap::default(),
+            duplicates: FxHashSet::default(),
+            diverged: FxHashMap::default(),
         })
     }
 
@@ -77,41 +84,63 @@ impl<'a> Logs<'a> {
         self.offsets.get(&(&*send.key, &send.message)).copied()
     }
 
+    pub fn is_duplicate(&self, message: Message<'a>) -> bool {
+        self.duplicates.contains(&message)
+    }
+
+    pub fn has_diverged(&self, key: &str) -> bool {
+        self.diverged.contains_key(key)
+    }
+
+    /// Whether a request completed while all requests agreed on the records of a log.
+    pub fn is_defined(&self, key: &str, request: &Request) -> bool {
+        let completed = request.operation.completed;
+        self.diverged.get(key).is_none_or(|since| completed.is_some() && completed < *since)
+    }
+
     /// Places every message at its offset. Polls in aborted transactions count too, because a
     /// consumer must never see a wrong record.
-    pub fn place(&mut self) -> Result<(), Anomaly> {
+    pub fn place(&mut self, found: &mut Anomalies) {
         for request in self.requests {
             let sent = self.committed(request).iter();
             let sent = sent.filter_map(|send| Some((&*send.key, send.offset?, &send.message)));
             for (key, offset, message) in sent.chain(request.polled()) {
+                if self.has_diverged(key) {
+                    continue;
+                }
+
                 let (other, first) =
                     *self.records.entry((key, offset)).or_insert((message, request));
                 if other != message {
                     let why = format!("offset {offset} has two messages, {other} and {message}");
-                    return Err(Anomaly::of("inconsistent-offsets", key, &why, [first, request]));
+                    found.push(Anomaly::of("inconsistent-offsets", key, &why, [first, request]));
+                    found.has_diverged = true;
+                    self.diverged.insert(key, request.operation.completed);
+                    continue;
                 }
+
                 let other = *self.offsets.entry((key, message)).or_insert(offset);
-                if other != offset {
+                if other != offset && self.duplicates.insert((key, message)) {
                     let why = format!(
                         "{message} appears twice: at offset {other} and at offset {offset}"
                     );
                     let (_, first) = self.records[&(key, other)];
-                    return Err(Anomaly::of("duplicate", key, &why, [first, request]));
+                    found.push(Anomaly::of("duplicate", key, &why, [first, request]));
                 }
             }
         }
-        Ok(())
     }
 
     /// Checks that every polled message was committed earlier by another transaction, and that wr
     /// edges form no cycle (G1c).
-    pub fn check_origins(&self) -> Result<(), Anomaly> {
+    pub fn check_origins(&self, found: &mut Anomalies) {
         let mut read_from = vec![Vec::new(); self.requests.len()];
         for (at, poll) in self.requests.iter().enumerate() {
             for (key, _, message) in poll.polled() {
                 let Some(&sender) = self.senders.get(&(key, message)) else {
                     let why = format!("{message} was polled, but was never sent");
-                    return Err(Anomaly::of("garbage-read", key, &why, [poll]));
+                    found.push(Anomaly::of("garbage-read", key, &why, [poll]));
+                    continue;
                 };
                 let send = &self.requests[sender];
                 let (name, how) = match () {
@@ -124,7 +153,7 @@ impl<'a> Logs<'a> {
                         continue;
                     }
                 };
-                return Err(Anomaly::of(
+                found.push(Anomaly::of(
                     name,
                     key,
                     &format!("{message} was polled {how}"),
@@ -132,9 +161,9 @@ impl<'a> Logs<'a> {
                 ));
             }
         }
-        let Some(cycle) = cycle(read_from) else { return Ok(()) };
+        let Some(cycle) = cycle(read_from) else { return };
         let why = "each of these transactions polled a message that another of them sent";
-        Err(Anomaly::of("G1c", "", why, cycle.into_iter().map(|at| &self.requests[at])))
+        found.push(Anomaly::of("G1c", "", why, cycle.into_iter().map(|at| &self.requests[at])));
     }
 }
 

@@ -4,6 +4,9 @@
 //! The anomalies are those of `jepsen.tests.kafka`. Offsets may have gaps. As in Jepsen, the sends
 //! of different transactions may interleave, so cycles with ww edges are allowed. O(n log n) in the
 //! number of sent and polled records.
+//!
+//! Once an offset has two messages, the contents of that log are undefined, and later requests are
+//! checked only for the origin of its messages.
 
 mod client;
 mod commits;
@@ -14,11 +17,12 @@ mod request;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::final_reads::{FinalReads, Role};
-use super::{Anomaly, CheckOutcome, Checker, HasSettled, ok_value};
+use super::{Anomalies, Anomaly, Checker, Coverage, HasSettled, ok_value};
 use crate::history::Operation;
 use crate::value::Value;
 use client::Client;
 use commits::Commits;
+use delivery::Delivery;
 use logs::Logs;
 use request::Request;
 
@@ -33,7 +37,7 @@ pub(super) struct Kafka {
 }
 
 impl Anomaly {
-    fn new<'a>(
+    fn in_log<'a>(
         name: &'static str,
         key: &str,
         why: &str,
@@ -43,7 +47,8 @@ impl Anomaly {
         operations.sort_by_key(|operation| operation.invoked);
         operations.dedup_by_key(|operation| operation.invoked);
         let place = if key.is_empty() { String::new() } else { format!(" on key {key}") };
-        Anomaly { name, why: format!("{name}{place}: {why}"), operations }
+        let key = (!key.is_empty()).then(|| Value::text(key));
+        Anomaly { key, ..Anomaly::new(name, format!("{name}{place}: {why}"), operations) }
     }
 
     fn of<'a>(
@@ -52,7 +57,7 @@ impl Anomaly {
         why: &str,
         requests: impl IntoIterator<Item = &'a Request>,
     ) -> Anomaly {
-        Anomaly::new(name, key, why, requests.into_iter().map(|request| &request.operation))
+        Anomaly::in_log(name, key, why, requests.into_iter().map(|request| &request.operation))
     }
 }
 
@@ -83,48 +88,45 @@ impl Kafka {
         &'a self,
         mut logs: Logs<'a>,
         has_settled: HasSettled<'_>,
-        found: &mut Vec<Anomaly>,
-    ) -> Result<CheckOutcome, Anomaly> {
-        logs.place()?;
+        found: &mut Anomalies,
+    ) -> Coverage {
+        logs.place(found);
         let mut clients: FxHashMap<i64, Client<'_>> = FxHashMap::default();
         let mut timed_out = FxHashSet::default();
-        let followed = self.requests.iter().try_for_each(|request| {
+        for request in &self.requests {
             let client = clients.entry(request.operation.process).or_default();
-            client.observe(request, &logs)?;
+            client.observe(request, &logs, found);
             if request.has_unrecorded_poll && !request.is_ok() {
                 timed_out.extend(client.assignment.iter().flat_map(|(_, keys)| keys).copied());
             }
-            Ok(())
-        });
-
-        let is_followed = followed.is_ok();
-        let anomalies = [followed.err(), logs.check_origins().err(), self.commits.beyond_commits()];
-        found.extend(anomalies.into_iter().flatten());
-        if !is_followed {
-            return Ok(CheckOutcome::Unknown("the consumers' positions are unknown".to_owned()));
         }
+        logs.check_origins(found);
+        found.extend(self.commits.beyond_commits());
 
         let last: FxHashSet<_> = self.last_polls.finals().iter().map(|it| it.invoked).collect();
         let is_final = |request: &&Request| last.contains(&request.operation.invoked);
         let final_polls: Vec<&Request> = self.requests.iter().filter(is_final).collect();
         if logs.records.is_empty() && self.requests.iter().any(|it| it.assigns.is_some()) {
-            return Ok(CheckOutcome::Unknown("no message was sent or polled".to_owned()));
+            return Err("no message was sent or polled".to_owned());
         }
 
         let rewound = clients.values().filter_map(|client| client.rewound).min().map(|line| {
-            let unless = format!("unless the assign on line {line} was a seek to the beginning");
-            Ok(CheckOutcome::Unknown(format!("nonmonotonic-poll, {unless}")))
+            format!(
+                "nonmonotonic-poll, unless the assign on line {line} was a seek to the beginning"
+            )
         });
-        let deliveries = [
-            delivery::lost_write(&logs, &timed_out),
-            delivery::unseen(&logs, &clients, &final_polls, has_settled),
-            rewound,
-        ];
+        let mut delivery = Delivery::new(&logs, &clients);
+        let lost = delivery.check_lost(&timed_out, found);
+        let unseen = delivery.check_unseen(&final_polls, has_settled, found);
 
-        let holds = || {
-            CheckOutcome::Holds(format!("{} messages, and none was skipped", logs.records.len()))
-        };
-        delivery::worst(deliveries.into_iter().flatten()).unwrap_or_else(|| Ok(holds()))
+        // A possible further instance of a listed anomaly is no doubt. A message that may be lost
+        // is also unseen.
+        let lost = lost.filter(|_| !found.has("lost-write"));
+        let undelivered = lost.or(unseen).filter(|_| !found.has("unseen"));
+        match undelivered.or(rewound.filter(|_| !found.has("nonmonotonic-poll"))) {
+            Some(doubt) => Err(doubt),
+            None => Ok(format!("{} messages, and none was skipped", logs.records.len())),
+        }
     }
 }
 
@@ -147,22 +149,12 @@ impl Checker for Kafka {
         unseen.into_iter().chain(subscribes.then(|| rebalances.to_owned())).collect()
     }
 
-    fn finish(
-        self: Box<Self>,
-        has_settled: HasSettled<'_>,
-        found: &mut Vec<Anomaly>,
-    ) -> CheckOutcome {
+    fn finish(self: Box<Self>, has_settled: HasSettled<'_>, found: &mut Anomalies) -> Coverage {
         if let Some(line) = self.malformed {
-            return CheckOutcome::Unknown(format!(
+            return Err(format!(
                 "line {line}: a send must return an offset, and a poll [offset, message] pairs"
             ));
         }
-        match Logs::new(&self.requests) {
-            Ok(logs) => self.check(logs, has_settled, found).unwrap_or_else(|anomaly| {
-                found.push(anomaly);
-                CheckOutcome::Unknown("the check ended at an anomaly".to_owned())
-            }),
-            Err(why) => CheckOutcome::Unknown(why),
-        }
+        self.check(Logs::new(&self.requests)?, has_settled, found)
     }
 }

@@ -1,3 +1,5 @@
+mod findings;
+
 use super::*;
 use crate::history::Failure;
 use EventKind::{Fail, Info, Invoke, Ok as Done};
