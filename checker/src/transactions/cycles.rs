@@ -2,16 +2,24 @@
 //!
 //! Both take O(V + E) per run. [`shortest`] first finds any cycle, and then tries every start node
 //! with increasing length limits, within a step budget. The result is always a cycle, but it may
-//! not be the shortest.
+//! not be the shortest. [`break_all`] repeats that search until no cycle is left.
 
 use std::collections::VecDeque;
 
-use super::graph::{Edge, EdgeFilter, Graph, Kind, Node, State};
+use super::exclusion::Exclusions;
+use super::graph::{Edge, EdgeFilter, Graph, Kind, Node, State, edge_filter};
+use super::levels::level::{CycleClass, Order};
 
 /// The budget of edge traversals for shortening the first cycle found.
 const STEPS_MAX: u64 = 200_000_000;
 /// The exclusive upper bound on the length limits that the search for a shorter cycle tries.
-const SHORT: u32 = 6;
+pub(crate) const SHORT: u32 = 6;
+/// The depth limits of the first passes of [`break_all`]. Later passes have none.
+const DEPTHS: [u32; 4] = [1, 2, 4, 8];
+/// The edge traversals per node that one such pass may spend in vain, and that all may spend beyond
+/// `STEPS_MAX`.
+const FUTILE_STEPS_PER_NODE: u64 = 50;
+const STEPS_PER_NODE: u64 = 1_000;
 
 /// A dependency cycle: each edge ends where the next one starts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,18 +49,21 @@ pub(crate) fn shortest(
     should_stop: ShouldStop<'_>,
 ) -> Option<Cycle> {
     let mut search = Search::new(graph, filter, closing, transactions);
+    let mut within = None;
     let (starts, first): (Vec<Node>, Node) = match closing {
         Closing::Edge(unsorted) => {
             let on_cycles = on_cycles(graph, filter, unsorted);
             let is_start = |node: &Node| on_cycles[filter.start(*node) as usize];
             let starts: Vec<Node> = (0..transactions).filter(is_start).collect();
             let first = *starts.first()?;
-            search.within = Some(on_cycles);
+            within = Some(on_cycles);
             (starts, first)
         }
         Closing::RealTime(first) => ((0..transactions).collect(), first),
     };
-    let mut best = search.from(first, u32::MAX)?;
+    let is_inside = |_, to: State| within.as_ref().is_none_or(|within| within[to as usize]);
+
+    let mut best = search.from(first, u32::MAX, is_inside)?;
     for length in 1..SHORT {
         if best.len() as u32 <= length + 1 {
             break;
@@ -61,7 +72,7 @@ pub(crate) fn shortest(
             if search.steps > STEPS_MAX || should_stop() {
                 return Some(search.cycle(&best));
             }
-            if let Some(shorter) = search.from(start, length)
+            if let Some(shorter) = search.from(start, length, is_inside)
                 && shorter.len() < best.len()
             {
                 best = shorter;
@@ -72,6 +83,38 @@ pub(crate) fn shortest(
     Some(search.cycle(&best))
 }
 
+/// Finds cycles of a class, short ones first, and blames each, until the edges that `excluded` keeps
+/// have none.
+pub(crate) fn break_all(
+    graph: &Graph,
+    class @ (_, order): CycleClass,
+    excluded: &mut Exclusions,
+    should_stop: ShouldStop<'_>,
+) -> Result<Vec<Cycle>, GaveUp> {
+    let (filter, nodes) = (edge_filter(class), graph.nodes().len() as u64);
+    let (mut cycles, mut rest) = (Vec::new(), None);
+    let mut budget = STEPS_MAX + STEPS_PER_NODE * nodes;
+
+    for depth in DEPTHS.into_iter().chain(std::iter::repeat(u32::MAX)) {
+        let graph = rest.as_ref().unwrap_or(graph);
+        let sorted = graph.sorted(filter);
+        let closing = match &sorted {
+            Err(unsorted) => Closing::Edge(unsorted),
+            Ok(_) if order != Order::RealTime => break,
+            Ok(sorted) => match graph.real_time_inversion(filter, sorted) {
+                Some(inversion) => Closing::RealTime(inversion.first),
+                None => break,
+            },
+        };
+
+        let mut search = Search::new(graph, filter, closing, excluded.transactions());
+        cycles.extend(search.blame_each(depth, budget, excluded, should_stop)?);
+        budget = budget.checked_sub(search.steps + nodes).ok_or(GaveUp)?;
+        rest = Some(graph.retaining(|edge| excluded.keeps(edge)));
+    }
+    Ok(cycles)
+}
+
 /// The edges of a path, each as its kind and target.
 type Path = Vec<(Kind, Node)>;
 
@@ -80,8 +123,6 @@ struct Search<'a> {
     filter: EdgeFilter,
     closing: Closing<'a>,
     transactions: Node,
-    /// Restricts the search to these states.
-    within: Option<Vec<bool>>,
     /// By state: the last search that visited it, its parent, and the kind of that edge.
     visited: Vec<(u32, State, Kind)>,
     number: u32,
@@ -99,21 +140,64 @@ impl<'a> Search<'a> {
         let states = 2 * graph.nodes().len();
         let visited = vec![(0, 0, Kind::Virtual); states];
         let queue = VecDeque::new();
-        Search {
-            graph,
-            filter,
-            closing,
-            transactions,
-            within: None,
-            visited,
-            number: 0,
-            steps: 0,
-            queue,
-        }
+        Search { graph, filter, closing, transactions, visited, number: 0, steps: 0, queue }
     }
 
-    /// The shortest cycle through `start` that a search of depth `length_max` finds.
-    fn from(&mut self, start: Node, length_max: u32) -> Option<Path> {
+    /// Searches from each transaction, and blames each cycle. Blaming outdates the components that
+    /// confine the searches, so the pass ends once too many steps were in vain.
+    fn blame_each(
+        &mut self,
+        depth: u32,
+        budget: u64,
+        excluded: &mut Exclusions,
+        should_stop: ShouldStop<'_>,
+    ) -> Result<Vec<Cycle>, GaveUp> {
+        let Search { graph, filter, closing, .. } = *self;
+        let components = components(graph, filter, &|_| true);
+        let component = |state: State| components[state as usize] as usize;
+        let ended = |state| graph.span(filter.node(state)).ended;
+        let earliest_end = match closing {
+            Closing::Edge(_) => None,
+            Closing::RealTime(_) => Some(least_reachable(graph, filter, &components, &ended)),
+        };
+
+        let (mut cycles, mut futile) = (Vec::new(), 0);
+        for start in 0..self.transactions {
+            if self.steps > budget || should_stop() {
+                return Err(GaveUp);
+            }
+            let leads_back = |to: State| match &earliest_end {
+                None => component(to) == component(filter.start(start)),
+                Some(earliest) => earliest[component(to)] < graph.span(start).began,
+            };
+            if !graph.next(filter, filter.start(start)).any(|(_, to)| leads_back(to)) {
+                continue;
+            }
+
+            let before = self.steps;
+            match self.from(start, depth, |edge, to| leads_back(to) && excluded.keeps(edge)) {
+                Some(path) => {
+                    let cycle = self.cycle(&path);
+                    excluded.blame(&cycle.edges);
+                    cycles.push(cycle);
+                }
+                None => futile += self.steps - before,
+            }
+            if futile > FUTILE_STEPS_PER_NODE * graph.nodes().len() as u64 {
+                break;
+            }
+        }
+        Ok(cycles)
+    }
+
+    /// The shortest cycle through `start` that a search of depth `length_max` finds. It takes an edge
+    /// to a state only if `follows` accepts the two.
+    fn from(
+        &mut self,
+        start: Node,
+        length_max: u32,
+        follows: impl Fn(Edge, State) -> bool,
+    ) -> Option<Path> {
         let began = self.graph.span(start).began;
         let begin = self.filter.start(start);
         self.number += 1;
@@ -131,6 +215,10 @@ impl<'a> Search<'a> {
             }
             for (kind, to) in self.graph.next(self.filter, state) {
                 self.steps += 1;
+                let edge = Edge { from: self.filter.node(state), to: self.filter.node(to), kind };
+                if !follows(edge, to) {
+                    continue;
+                }
                 if to == begin {
                     let mut path = self.path(begin, state);
                     path.push((kind, start));
@@ -139,8 +227,7 @@ impl<'a> Search<'a> {
                 // Edges that leave a virtual node have length 0.
                 let length = length + u32::from(kind != Kind::Virtual);
                 let is_new = self.visited[to as usize].0 != self.number;
-                let is_inside = self.within.as_ref().is_none_or(|within| within[to as usize]);
-                if is_new && is_inside && length <= length_max {
+                if is_new && length <= length_max {
                     self.visited[to as usize] = (self.number, state, kind);
                     match kind {
                         Kind::Virtual => self.queue.push_front((to, length)),

@@ -164,6 +164,17 @@ impl Graph {
         Graph { offsets, edges, spans }
     }
 
+    /// A copy with only the edges that `keeps` accepts.
+    pub fn retaining(&self, keeps: impl Fn(Edge) -> bool) -> Graph {
+        let every = edge_filter((Dependencies::All, Order::Session));
+        Graph::new(self.spans.clone(), |emit| {
+            for from in self.nodes() {
+                let edges = self.next(every, from).map(|(kind, to)| Edge { from, to, kind });
+                edges.filter(|edge| keeps(*edge)).for_each(&mut *emit);
+            }
+        })
+    }
+
     pub fn nodes(&self) -> std::ops::Range<Node> {
         0..self.spans.len() as Node
     }

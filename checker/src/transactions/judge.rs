@@ -9,10 +9,11 @@ use super::history::record::{Record, Status};
 use super::levels::anomalies::{Anomaly, Occurrence};
 use super::levels::definition::{ATOMIC, Definition, Pattern, Visibility};
 use super::levels::isolation::Isolation;
-use super::levels::level::{Dependencies, Level, Order};
+use super::levels::level::{CycleClass, Dependencies, Level, Order, all_classes};
 use super::levels::requirement::{Requirement, Waivers};
 use super::schedule::{Witness, level_of};
 use super::versions::Versions;
+use super::violation::Violation;
 
 /// The verdict on a history for one level.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +25,8 @@ pub struct Judgement<L = Level> {
     /// The strongest levels that hold, none of which implies another. Empty if none holds, or if
     /// `doubt` concerns all levels.
     pub strongest: Vec<L>,
-    /// The anomalies that the level proscribes, most severe first.
+    /// The anomalies that decide the verdict, most severe first. They may mask others: see
+    /// [`Assessment::violations`].
     pub findings: Vec<Finding>,
     /// Why the absence of findings is inconclusive.
     pub doubt: Option<String>,
@@ -49,6 +51,13 @@ pub struct Assessment {
     /// The schedule that proves the level for registers, if there is one and the requirement
     /// wants it.
     pub witness: Option<Witness>,
+    /// The findings of the verdict. With [`Requirement::wants_each_kind`]: one for each kind of
+    /// anomaly in the history, the earliest first.
+    pub violations: Vec<Violation>,
+    /// Why `violations` may lack a kind of anomaly, although the requirement wants each.
+    pub unexamined: Option<String>,
+    /// The cycle classes that are not known to hold.
+    pub(super) open_classes: Vec<CycleClass>,
 }
 
 /// Checks each required level. The strongest levels that hold are chosen from `all`.
@@ -58,13 +67,10 @@ pub(super) fn judge(
     all: &[Isolation],
     should_stop: ShouldStop<'_>,
 ) -> Vec<Assessment> {
-    let mut occurrences = versions.anomalies();
     let levels = requirement.levels();
     let required = Vec::from_iter(levels.iter().map(|level| Definition::of(*level).acyclic));
     let cycles = Cycles::new(versions, &required, should_stop);
-    if !cycles.known.is_empty() || !cycles.unproved.is_empty() {
-        occurrences.extend(versions.lost_update());
-    }
+    let occurrences = first_occurrences(versions, all_classes().any(|it| cycles.is_open(it)));
     let (views, waivers) = (VisibilityChecks::new(versions, should_stop), requirement.waivers);
     let mut judge =
         Judge { versions, should_stop, waivers, occurrences, cycles, views, holding: Vec::new() };
@@ -74,6 +80,28 @@ pub(super) fn judge(
         }
     }
     levels.into_iter().map(|level| judge.assess(level, requirement.wants_witness)).collect()
+}
+
+/// The first occurrence of each non-cycle anomaly. A lost update implies a cycle.
+fn first_occurrences(versions: &dyn Versions, may_have_cycles: bool) -> Vec<Occurrence> {
+    let mut first: [Option<Occurrence>; Anomaly::ALL.len()] = Default::default();
+    let mut report = |occurrence: Occurrence| {
+        let known = first[occurrence.anomaly as usize].get_or_insert(occurrence);
+        if occurrence.transaction < known.transaction {
+            *known = occurrence;
+        }
+    };
+    versions.anomalies(&mut report);
+    if may_have_cycles {
+        versions.lost_updates(&mut report);
+    }
+
+    // A fuzzy read is an internal anomaly, too.
+    if let Some(fuzzy) = first[Anomaly::FuzzyRead as usize] {
+        first[Anomaly::Internal as usize]
+            .get_or_insert(Occurrence { anomaly: Anomaly::Internal, ..fuzzy });
+    }
+    first.into_iter().flatten().collect()
 }
 
 /// The analysis that all levels share.
@@ -132,8 +160,7 @@ impl Judge<'_> {
     fn holds(&self, level: Isolation) -> bool {
         let Definition { acyclic, visibility, .. } = Definition::of(level);
         !self.occurrences.iter().any(|occurrence| occurrence.anomaly.is_forbidden(level))
-            && !self.cycles.violate(acyclic)
-            && !self.cycles.unproved.contains(&acyclic)
+            && !self.cycles.is_open(acyclic)
             && (self.is_implied(level)
                 || visibility.iter().all(|scope| self.views.check(*scope) == CheckResult::Holds))
     }
@@ -173,7 +200,7 @@ impl Judge<'_> {
         let Some(refuted) = refuted.min_by_key(|it| it.order()) else { return };
 
         // Without a valid order, there is a cycle of unknown kind. The user may have waived it.
-        if !self.waivers.has_cycles() && !waives_lost_updates {
+        if !self.waivers.may_cover_unknown_cycle() {
             found.findings.push(refuted.finding.clone());
             found.no_order_under = Some(refuted.order());
         }
@@ -194,7 +221,7 @@ impl Judge<'_> {
         }
 
         let LevelFindings { findings, waived, not_covered, no_order_under, .. } = found;
-        let not_judged = doubt(record);
+        let not_judged = unchecked_reads(record).or_else(|| ambiguity(record));
         let is_strongest = |one: &Isolation| {
             not_judged.is_none() && !self.holding.iter().any(|it| it != one && it.implies(*one))
         };
@@ -211,8 +238,26 @@ impl Judge<'_> {
         let counts =
             [Status::Committed, Status::Aborted, Status::Unknown].map(|it| count(it) as u64);
         let keys = record.keys.len() as u64;
+        let violations = findings.iter().map(|it| self.locate(it)).collect();
+        let open_classes = all_classes().filter(|it| self.cycles.is_open(*it)).collect();
         let judgement = Judgement { level, holds, strongest, findings, doubt, counts, keys };
-        Assessment { judgement, waived, not_covered, no_order_under, witness }
+        Assessment {
+            judgement,
+            waived,
+            not_covered,
+            no_order_under,
+            witness,
+            violations,
+            unexamined: None,
+            open_classes,
+        }
+    }
+
+    fn locate(&self, finding: &Finding) -> Violation {
+        let record = self.versions.record();
+        let occurrence = self.occurrences.iter().find(|it| it.anomaly.name() == finding.name);
+        let key = occurrence.map(|it| record.codes.value(record.keys[it.key as usize].code));
+        Violation::new(finding.clone(), key)
     }
 
     fn add_anomalies(&self, level: Isolation, found: &mut LevelFindings) {
@@ -301,25 +346,26 @@ impl Judge<'_> {
     }
 }
 
-const MASKED: &str = "only waived anomalies were found, but others behind them could not be ruled \
+pub(super) const MASKED: &str = "only waived anomalies were found, but others behind them could not be ruled \
     out: check a level that allows the waived ones";
 
-const DIVERGENT: &str =
+pub(super) const DIVERGENT: &str =
     "reads disagree about the order of committed appends, so G0 cannot be ruled out";
 
-const PARTLY_PROSCRIBED: &str = "the history has a G0-process or G1c-process cycle, and this level proscribes only some of those";
+pub(super) const PARTLY_PROSCRIBED: &str = "the history has a G0-process or G1c-process cycle, and this level proscribes only some of those";
 
 /// The doubt when neither a cycle nor a valid order was found.
-const UNDECIDED: &str = "neither an anomaly nor a valid order of the transactions was found";
+pub(super) const UNDECIDED: &str =
+    "neither an anomaly nor a valid order of the transactions was found";
 
-/// A reason why no level can be proved to hold, even if there are no findings.
-fn doubt(record: &Record) -> Option<String> {
-    if let Some(key) = record.unjudged() {
-        return Some(format!(
-            "{} has too many reads with incompatible orders, so not all were checked",
-            record.codes.value(key.code)
-        ));
-    }
+/// A reason why no level can be proved to hold: a key has more branches than are kept.
+pub(super) fn unchecked_reads(record: &Record) -> Option<String> {
+    let key = record.codes.value(record.unjudged()?.code);
+    Some(format!("{key} has too many reads with incompatible orders, so not all were checked"))
+}
+
+/// A reason why no level can be proved to hold: a value does not identify its writer.
+pub(super) fn ambiguity(record: &Record) -> Option<String> {
     let element = record.elements.iter().find(|element| element.is_ambiguous)?;
     let lines = record.transactions[element.transaction as usize].lines;
     let value = record.codes.value(element.code);

@@ -32,6 +32,7 @@
 mod access_index;
 mod checks;
 mod cycles;
+mod exclusion;
 mod findings;
 mod graph;
 mod history;
@@ -41,10 +42,12 @@ mod lists;
 mod reason;
 mod registers;
 mod schedule;
+mod survey;
 #[cfg(test)]
 mod tests;
 pub mod verify;
 mod versions;
+mod violation;
 
 pub use findings::{Finding, Shown};
 pub(crate) use history::completion::mismatch;
@@ -58,6 +61,7 @@ pub use levels::level::{Dependencies, Level, Order};
 pub use levels::requirement::{Requirement, UnknownAnomaly, Waivers};
 pub use reason::Reason;
 pub use schedule::Witness;
+pub use violation::Violation;
 
 use crate::history::Event;
 use crate::value::Value;
@@ -65,6 +69,7 @@ use history::initial;
 use history::record::Record;
 use lists::order::Lists;
 use registers::accesses::Registers;
+use versions::Versions;
 
 /// A history of transactions, built event by event.
 #[derive(Debug, Default)]
@@ -124,16 +129,22 @@ impl Transactions {
     /// # Errors
     /// As for [`Transactions::judge_isolation`].
     pub fn assess(
-        self,
+        mut self,
         requirement: Requirement,
         initial: &InitialState,
         should_stop: &(dyn Fn() -> bool + Sync),
     ) -> Result<Vec<Assessment>, TransactionError> {
-        self.assess_among(requirement, initial, &Isolation::ALL, should_stop)
+        let mut all = self.assess_among(requirement, initial, &Isolation::ALL, should_stop)?;
+        if requirement.wants_each_kind {
+            for violated in all.iter_mut().filter(|it| it.judgement.holds == Some(false)) {
+                survey::complete(&mut self.record, violated, requirement.waivers, should_stop);
+            }
+        }
+        Ok(all)
     }
 
     pub(crate) fn judge_among(
-        self,
+        mut self,
         level: Isolation,
         all: &[Isolation],
         should_stop: &(dyn Fn() -> bool + Sync),
@@ -144,7 +155,7 @@ impl Transactions {
     }
 
     fn assess_among(
-        mut self,
+        &mut self,
         requirement: Requirement,
         initial: &InitialState,
         all: &[Isolation],
@@ -152,10 +163,8 @@ impl Transactions {
     ) -> Result<Vec<Assessment>, TransactionError> {
         self.record.finish()?;
         let collisions = initial::apply(&mut self.record, initial);
-        let judge = |record: &Record| match record.has_registers {
-            true => judge::judge(&Registers::new(record), requirement, all, should_stop),
-            false => judge::judge(&Lists::new(record), requirement, all, should_stop),
-        };
+        let judge =
+            |record: &Record| judge::judge(&*versions_of(record), requirement, all, should_stop);
         let guessed = judge(&self.record);
         let holds = |one: &Assessment| one.judgement.holds == Some(true);
         if collisions.is_empty() || guessed.iter().all(holds) {
@@ -167,5 +176,12 @@ impl Transactions {
         initial::make_ambiguous(&mut self.record, &collisions);
         let both = guessed.into_iter().zip(judge(&self.record));
         Ok(both.map(|(guessed, sure)| if holds(&guessed) { guessed } else { sure }).collect())
+    }
+}
+
+fn versions_of(record: &Record) -> Box<dyn Versions + '_> {
+    match record.has_registers {
+        true => Box::new(Registers::new(record)),
+        false => Box::new(Lists::new(record)),
     }
 }

@@ -63,6 +63,19 @@ pub enum Reason {
 }
 
 impl Reason {
+    /// The key of a dependency.
+    pub(crate) fn key(&self) -> Option<&Value> {
+        match self {
+            Reason::Wrote { key, .. }
+            | Reason::WasRead { key, .. }
+            | Reason::DidNotSee { key, .. }
+            | Reason::CameFirst { key }
+            | Reason::IsOlder { key, .. }
+            | Reason::ReadOlder { key, .. } => Some(key),
+            Reason::SameProcess | Reason::EndedBefore => None,
+        }
+    }
+
     /// The dependency type and its key, as Elle names edges: `ww`, `wr`, `rw`, `process`,
     /// `realtime`.
     pub fn label(&self) -> String {

@@ -6,7 +6,7 @@ use super::access_index::AccessIndex;
 use super::cycles::ShouldStop;
 use super::graph::{Edge, Graph, Kind, Node};
 use super::history::record::{Access, Record, Step, Version};
-use super::levels::anomalies::Occurrence;
+use super::levels::anomalies::Report;
 use super::levels::level::{CycleClass, Order};
 use super::reason::Reason;
 use crate::value::Value;
@@ -41,11 +41,12 @@ pub(crate) enum Resolution {
 pub(crate) trait Versions {
     fn record(&self) -> &Record;
 
-    /// The first occurrence of each non-cycle anomaly, except lost updates.
-    fn anomalies(&self) -> Vec<Occurrence>;
+    /// Reports the non-cycle anomalies, except lost updates. Repetitions may be omitted.
+    fn anomalies(&self, report: Report<'_>);
 
-    /// Two committed transactions that read the same version of a key, and then both wrote it.
-    fn lost_update(&self) -> Option<Occurrence>;
+    /// Reports each committed transaction that read a version of a key and then wrote the key, with
+    /// the previous one that did the same.
+    fn lost_updates(&self, report: Report<'_>);
 
     /// The dependencies that can be inferred if cycles of this class are proscribed.
     fn graph(&self, class: CycleClass) -> Rc<Graph>;
@@ -78,6 +79,11 @@ pub(crate) trait Versions {
 
     /// Searches for a valid order of the transactions, given an acyclic `graph`.
     fn resolve(&self, graph: &Graph, class: CycleClass, should_stop: ShouldStop<'_>) -> Resolution;
+
+    /// The part of [`Versions::resolve`] that orders the unread appends of lists.
+    fn order_unread(&self, _: &Graph, _: CycleClass, _: ShouldStop<'_>) -> Resolution {
+        Resolution::Holds
+    }
 
     /// Searches exhaustively, for a class that [`Versions::resolve`] left undecided.
     fn search(&self, _: CycleClass, _steps_max: u64, _: ShouldStop<'_>) -> Resolution {

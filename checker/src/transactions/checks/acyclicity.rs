@@ -3,7 +3,7 @@
 //! A cycle class is the set of edge kinds that a cycle may use. Classes are tested from weakest to
 //! strongest. Each test is a topological sort in O(V + E) and, if the sort finds no cycle, a search
 //! for a valid order. A cycle of one class also belongs to every stronger class, so the stronger
-//! classes are then skipped.
+//! classes are then skipped. [`crate::transactions::survey`] returns to them.
 //!
 //! The classes that remain undecided are searched exhaustively. That goes from strongest to weakest,
 //! because a schedule for one class also serves every weaker class.
@@ -11,6 +11,7 @@
 use crate::transactions::cycles::{Closing, Cycle, ShouldStop, shortest};
 use crate::transactions::findings::{Finding, without_order};
 use crate::transactions::graph::{Edge, Graph, Kind, edge_filter};
+use crate::transactions::history::record::Record;
 use crate::transactions::levels::level::{CycleClass, Dependencies, Order, all_classes, is_within};
 use crate::transactions::versions::{Action, Resolution, Versions};
 
@@ -81,7 +82,7 @@ impl<'a> Cycles<'a> {
                 continue;
             }
             let graph = self.versions.graph(class);
-            match self.cycle(&graph, class) {
+            match cycle(self.versions, &graph, class, self.should_stop) {
                 Some(cycle) => self.known.push((class, vec![cycle])),
                 None => {
                     let known = of_all.take_if(|_| class == all);
@@ -94,8 +95,7 @@ impl<'a> Cycles<'a> {
     }
 
     fn search(&mut self, required: &[CycleClass]) {
-        let transactions = self.versions.record().transactions.len() as u64;
-        let steps_max = STEPS_MIN + STEPS_PER_TRANSACTION * transactions;
+        let steps_max = steps_max(self.versions.record());
 
         for class in std::mem::take(&mut self.unproved).into_iter().rev() {
             if self.schedules.iter().any(|(proved, _)| is_within(class, *proved)) {
@@ -106,20 +106,6 @@ impl<'a> Cycles<'a> {
             };
             let factor = if required.iter().any(may_decide) { REQUIRED_FACTOR } else { 1 };
             self.record(self.versions.search(class, factor * steps_max, self.should_stop), class);
-        }
-    }
-
-    /// A short cycle of this class, if the graph has one.
-    fn cycle(&self, graph: &Graph, class: CycleClass) -> Option<Cycle> {
-        let (filter, transactions) =
-            (edge_filter(class), self.versions.record().transactions.len() as u32);
-        let shortest = |closing| shortest(graph, filter, closing, transactions, self.should_stop);
-        match graph.sorted(filter) {
-            Err(unsorted) => shortest(Closing::Edge(&unsorted)),
-            Ok(sorted) if class.1 == Order::RealTime => {
-                shortest(Closing::RealTime(graph.real_time_inversion(filter, &sorted)?.first))
-            }
-            Ok(_) => None,
         }
     }
 
@@ -135,18 +121,7 @@ impl<'a> Cycles<'a> {
                 self.unproved.push(class);
             }
             Resolution::WriteConflict(one, other) => {
-                let orders = [(one, other), (other, one)];
-                let cycle = |(from, to)| {
-                    let more = [Edge { from, to, kind: Kind::Ww }];
-                    self.cycle(&self.versions.graph_with(class, &more), class)
-                };
-                let mut cycles: Vec<Cycle> = orders.into_iter().filter_map(cycle).collect();
-                // The true order of the two writes is unknown, so only the milder anomaly is
-                // certain. That is the cycle with more rw edges. Put it first, because the finding
-                // is named after the first cycle.
-                cycles.sort_by_key(|cycle| {
-                    std::cmp::Reverse(cycle.edges.iter().filter(|it| it.kind == Kind::Rw).count())
-                });
+                let cycles = of_both_orders(self.versions, [one, other], class, self.should_stop);
                 self.known.push((class, cycles));
             }
         }
@@ -157,7 +132,56 @@ impl<'a> Cycles<'a> {
         self.known.iter().any(|(known, _)| is_within(*known, class))
     }
 
+    /// Whether this class is not known to hold.
+    pub fn is_open(&self, class: CycleClass) -> bool {
+        self.violate(class) || self.unproved.contains(&class)
+    }
+
     pub fn is_refuted(&self, class: CycleClass) -> bool {
         self.refuted.iter().any(|it| is_within(it.class, class))
     }
+}
+
+/// The step limit of an exhaustive search on which no verdict depends.
+pub(crate) fn steps_max(record: &Record) -> u64 {
+    STEPS_MIN + STEPS_PER_TRANSACTION * record.transactions.len() as u64
+}
+
+/// A short cycle of this class, if the graph has one.
+fn cycle(
+    versions: &dyn Versions,
+    graph: &Graph,
+    class: CycleClass,
+    should_stop: ShouldStop<'_>,
+) -> Option<Cycle> {
+    let (filter, transactions) = (edge_filter(class), versions.record().transactions.len() as u32);
+    let shortest = |closing| shortest(graph, filter, closing, transactions, should_stop);
+    match graph.sorted(filter) {
+        Err(unsorted) => shortest(Closing::Edge(&unsorted)),
+        Ok(sorted) if class.1 == Order::RealTime => {
+            shortest(Closing::RealTime(graph.real_time_inversion(filter, &sorted)?.first))
+        }
+        Ok(_) => None,
+    }
+}
+
+/// The cycle that each order of two conflicting writers closes.
+pub(crate) fn of_both_orders(
+    versions: &dyn Versions,
+    [one, other]: [u32; 2],
+    class: CycleClass,
+    should_stop: ShouldStop<'_>,
+) -> Vec<Cycle> {
+    let closed = |(from, to)| {
+        let graph = versions.graph_with(class, &[Edge { from, to, kind: Kind::Ww }]);
+        cycle(versions, &graph, class, should_stop)
+    };
+    let mut cycles = Vec::from_iter([(one, other), (other, one)].into_iter().filter_map(closed));
+
+    // The true order of the two writes is unknown, so only the milder anomaly is certain. That is
+    // the cycle with more rw edges. Put it first, because the finding is named after the first cycle.
+    cycles.sort_by_key(|cycle| {
+        std::cmp::Reverse(cycle.edges.iter().filter(|it| it.kind == Kind::Rw).count())
+    });
+    cycles
 }

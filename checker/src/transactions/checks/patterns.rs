@@ -14,6 +14,7 @@ use rustc_hash::FxHashMap;
 use super::views::CheckResult;
 use super::witness;
 use crate::transactions::cycles::{Cycle, GaveUp, ShouldStop, components, least_reachable};
+use crate::transactions::exclusion::Exclusions;
 use crate::transactions::findings::of_cycles;
 use crate::transactions::graph::{Edge, Graph, Kind, Node, Span, edge_filter};
 use crate::transactions::history::record::Step;
@@ -21,7 +22,7 @@ use crate::transactions::levels::definition::Pattern;
 use crate::transactions::levels::level::{CycleClass, Dependencies, Order};
 use crate::transactions::versions::Versions;
 
-const CLASS: CycleClass = (Dependencies::All, Order::Any);
+pub(crate) const CLASS: CycleClass = (Dependencies::All, Order::Any);
 
 /// The direction in which a match is approximated. Edges carry no keys, so [`Pattern::Monotonic`]
 /// and [`Pattern::Conflict`] cannot be matched exactly.
@@ -39,20 +40,34 @@ pub(crate) fn judge(
     pattern: Pattern,
     should_stop: ShouldStop<'_>,
 ) -> CheckResult {
-    let find =
-        |graph: &Graph, matches| Search { versions, graph, pattern, matches, should_stop }.find();
+    match matches(versions, pattern, None, should_stop) {
+        Ok(cycles) if cycles.is_empty() => CheckResult::Holds,
+        Ok(cycles) => CheckResult::Violated(of_cycles(versions, &cycles, CLASS)),
+        Err(GaveUp) => CheckResult::Undecided,
+    }
+}
+
+/// The first cycle that matches a pattern; none only if some version order has none. With
+/// `excluded`, the search blames each cycle and goes on.
+pub(crate) fn matches(
+    versions: &dyn Versions,
+    pattern: Pattern,
+    excluded: Option<&mut Exclusions>,
+    should_stop: ShouldStop<'_>,
+) -> Result<Vec<Cycle>, GaveUp> {
+    let find = |graph: &Graph, matches, excluded: Option<&mut Exclusions>| {
+        Search { versions, graph, pattern, matches, should_stop }.find(excluded)
+    };
     let found = match pattern {
         // The inferred version order presumes atomic reads, which this level does not promise. Use
         // only the certain edges.
-        Pattern::Monotonic => find(&versions.certain_graph(&[]), Matches::Certain),
-        _ => find(&versions.graph(CLASS), Matches::Certain),
+        Pattern::Monotonic => find(&versions.certain_graph(&[]), Matches::Certain, excluded)?,
+        _ => find(&versions.graph(CLASS), Matches::Certain, excluded)?,
     };
-    let is_clean = |graph: &Graph| find(graph, Matches::Possible) == Ok(None);
-    match found {
-        Ok(Some(cycle)) => CheckResult::Violated(of_cycles(versions, &[cycle], CLASS)),
-        Ok(None) if witness::exists(versions, CLASS, &is_clean) => CheckResult::Holds,
-        _ => CheckResult::Undecided,
-    }
+
+    let is_clean = |graph: &Graph| find(graph, Matches::Possible, None) == Ok(Vec::new());
+    let is_decided = !found.is_empty() || witness::exists(versions, CLASS, &is_clean);
+    if is_decided { Ok(found) } else { Err(GaveUp) }
 }
 
 struct Search<'a> {
@@ -103,7 +118,7 @@ impl Search<'_> {
         Reachability { components, lowest }
     }
 
-    fn find(&self) -> Result<Option<Cycle>, GaveUp> {
+    fn find(&self, mut excluded: Option<&mut Exclusions>) -> Result<Vec<Cycle>, GaveUp> {
         let count = self.versions.record().transactions.len() as Node;
         let components = components(self.graph, edge_filter(CLASS), &|_| true);
         let reads = edge_filter((Dependencies::Reads, Order::Any));
@@ -116,6 +131,8 @@ impl Search<'_> {
         let allows_several = matches!(self.pattern, Pattern::Update | Pattern::Prefix);
         let ascends = is_acyclic && !allows_several;
         let reachability = allows_several.then(|| self.reachability());
+
+        let mut cycles = Vec::new();
         for reader in 0..count {
             let may_close = |from: Position| {
                 reachability.as_ref().is_none_or(|it| {
@@ -127,16 +144,24 @@ impl Search<'_> {
                 let (node, reader) = (node as usize, reader as usize);
                 components[node] == components[reader] && (!ascends || ranks[node] <= ranks[reader])
             };
-            let next = |node| self.graph.successors(edge_filter(CLASS), node, count, &is_inside);
-            for (kind, to) in next(reader).into_iter().filter(|(kind, _)| *kind == Kind::Rw) {
-                if let Some(cycle) =
-                    self.close(Edge { from: reader, to, kind }, &next, &may_close)?
-                {
-                    return Ok(Some(cycle));
+            let next = |from| {
+                let mut next = self.graph.successors(edge_filter(CLASS), from, count, &is_inside);
+                if let Some(excluded) = &excluded {
+                    next.retain(|&(kind, to)| excluded.keeps(Edge { from, to, kind }));
                 }
-            }
+                next
+            };
+
+            let mut missed = next(reader).into_iter().filter(|(kind, _)| *kind == Kind::Rw);
+            let close = |(kind, to)| self.close(Edge { from: reader, to, kind }, &next, &may_close);
+            let Some(cycle) = missed.find_map(|it| close(it).transpose()).transpose()? else {
+                continue;
+            };
+            let Some(excluded) = &mut excluded else { return Ok(vec![cycle]) };
+            excluded.blame(&cycle.edges);
+            cycles.push(cycle);
         }
-        Ok(None)
+        Ok(cycles)
     }
 
     /// The shortest matching cycle that starts with an anti-dependency.

@@ -32,7 +32,7 @@ pub(crate) fn judge(
     should_stop: ShouldStop<'_>,
 ) -> CheckResult {
     let all = || all_classes().filter(|it| definition.forbids(*it) && !waivers.cover(*it));
-    let is_open = |class: &CycleClass| cycles.violate(*class) || cycles.unproved.contains(class);
+    let is_open = |class: &CycleClass| cycles.is_open(*class);
     let union = all().reduce(|one, other| (one.0.max(other.0), one.1.max(other.1)));
     let Some(union) = union.filter(is_open) else { return CheckResult::Holds };
     let find = |graph: &Graph, class| {

@@ -12,9 +12,11 @@ use rustc_hash::FxHashMap;
 use super::guarantees;
 use super::visible::{Constraint, each_constraint, path};
 use crate::transactions::access_index::AccessIndex;
-use crate::transactions::cycles::{Closing, Cycle, ShouldStop, shortest};
+use crate::transactions::cycles::{Closing, Cycle, ShouldStop, break_all, shortest};
+use crate::transactions::exclusion::Exclusions;
 use crate::transactions::findings::{Finding, of_stale_read, of_versions};
 use crate::transactions::graph::{Edge, Kind, edge_filter};
+use crate::transactions::history::record::Excluded;
 use crate::transactions::levels::definition::Visibility;
 use crate::transactions::levels::level::Dependencies;
 use crate::transactions::versions::Versions;
@@ -51,24 +53,28 @@ impl<'a> VisibilityChecks<'a> {
     /// Checks a visibility rule. Cycles of ww, wr and process edges are left to the acyclicity
     /// check.
     pub fn check(&self, scope: Visibility) -> CheckResult {
-        self.results.borrow_mut().entry(scope).or_insert_with(|| self.judge(scope)).clone()
+        self.results.borrow_mut().entry(scope).or_insert_with(|| self.judge(scope, None)).clone()
     }
 
-    fn judge(&self, scope: Visibility) -> CheckResult {
+    /// With `excluded`, also blames the finding and the other instances of its kind.
+    pub fn judge(&self, scope: Visibility, mut excluded: Option<&mut Exclusions>) -> CheckResult {
         let versions = self.versions;
         let index = self.index.get_or_init(|| versions.access_index());
         let class = (Dependencies::Reads, scope.order());
 
         let mut older: FxHashMap<(u32, u32), Constraint> = FxHashMap::default();
-        let mut stale_read = None;
+        let mut stale_read: Option<Constraint> = None;
         let mut take = |constraint: Constraint| {
             let writers = index.writer(constraint.other).zip(index.writer(constraint.read.version));
             match writers.filter(|_| index.list_order.is_none()) {
                 // The read is stale, because the visible version is certainly newer than the
                 // version read: the order of a list is known, and an initial version is the oldest.
                 None => {
-                    stale_read = Some(constraint);
-                    ControlFlow::Break(())
+                    stale_read =
+                        stale_read.into_iter().chain([constraint]).min_by_key(|it| it.reader);
+                    let Some(excluded) = &mut excluded else { return ControlFlow::Break(()) };
+                    excluded.add(constraint.reader, Excluded::Reads);
+                    ControlFlow::Continue(())
                 }
                 Some(_) if older.len() >= CONSTRAINTS_MAX => ControlFlow::Break(()),
                 Some(writers) => {
@@ -118,6 +124,18 @@ impl<'a> VisibilityChecks<'a> {
         let closing = Closing::Edge(&unsorted);
         let cycle = shortest(&graph, edge_filter(class), closing, transactions, self.should_stop);
         let Some(Cycle { mut edges }) = cycle else { return CheckResult::Undecided };
+
+        if let Some(excluded) = excluded {
+            let is_single =
+                |edges: &[Edge]| edges.iter().filter(|it| it.kind == Kind::Ww).count() == 1;
+            excluded.blame(&edges);
+            let Ok(others) = break_all(&graph, class, &mut excluded.clone(), self.should_stop)
+            else {
+                return CheckResult::Undecided;
+            };
+            let alike = others.iter().filter(|it| is_single(&it.edges) == is_single(&edges));
+            alike.for_each(|it| excluded.blame(&it.edges));
+        }
 
         let constraint = |edge: Edge| match edge.kind {
             Kind::Ww => older.get(&(edge.from, edge.to)).copied(),

@@ -21,10 +21,19 @@ pub(crate) enum Status {
     Unknown,
 }
 
+/// The accesses of a transaction that yield no dependencies, because an anomaly is blamed on them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Excluded {
+    Nothing,
+    Reads,
+    All,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Transaction {
     pub process: i64,
     pub status: Status,
+    pub excluded: Excluded,
     /// The history positions of its invocation and commit; `ended` is `u32::MAX` without a commit.
     pub began: u32,
     pub ended: u32,
@@ -348,7 +357,16 @@ impl Record {
     /// Adds a transaction without steps.
     fn begin(&mut self, process: i64, status: Status, span: [u32; 2], lines: [u64; 2]) {
         let ([began, ended], steps) = (span, self.steps.len() as u32);
-        self.transactions.push(Transaction { process, status, began, ended, lines, steps });
+        let excluded = Excluded::Nothing;
+        self.transactions.push(Transaction {
+            process,
+            status,
+            excluded,
+            began,
+            ended,
+            lines,
+            steps,
+        });
     }
 
     /// Adds the writes of an aborted or indeterminate transaction. Its reads have no results.
@@ -495,6 +513,19 @@ impl Record {
     /// A key with unchecked reads, because it exceeded `BRANCHES_MAX`.
     pub fn unjudged(&self) -> Option<&Key> {
         self.keys.iter().find(|key| key.longest.is_some())
+    }
+
+    pub fn excludes_reads(&self, transaction: u32) -> bool {
+        self.transactions[transaction as usize].excluded != Excluded::Nothing
+    }
+
+    /// Whether an element has a unique writer, which may have committed and is not excluded.
+    pub fn is_usable(&self, element: u32) -> bool {
+        let element = self.elements[element as usize];
+        let writer = &self.transactions[element.transaction as usize];
+        !element.is_ambiguous
+            && writer.status != Status::Aborted
+            && writer.excluded != Excluded::All
     }
 
     /// The writer of a version; `None` for an initial one.

@@ -97,6 +97,9 @@ pub(crate) struct Occurrence {
     pub value: Option<Code>,
 }
 
+/// Receives occurrences.
+pub(crate) type Report<'a> = &'a mut dyn FnMut(Occurrence);
+
 impl Occurrence {
     pub fn new(anomaly: Anomaly, key: u32, transaction: u32) -> Occurrence {
         Occurrence { anomaly, key, transaction, other: None, element: None, value: None }

@@ -19,6 +19,10 @@ pub struct Requirement {
     /// Whether to return [`Assessment::witness`](crate::transactions::Assessment::witness), which
     /// holds a copy of the history.
     pub wants_witness: bool,
+    /// Whether to go on after a violation, until
+    /// [`Assessment::violations`](crate::transactions::Assessment::violations) has each kind of
+    /// anomaly.
+    pub wants_each_kind: bool,
 }
 
 impl Requirement {
@@ -26,7 +30,7 @@ impl Requirement {
     pub fn new(levels: &[Isolation], waivers: Waivers) -> Requirement {
         let bit = |(at, level)| u64::from(levels.contains(&level)) << at;
         let levels = Isolation::all().enumerate().map(bit).sum();
-        Requirement { levels, waivers, wants_witness: false }
+        Requirement { levels, waivers, ..Requirement::default() }
     }
 
     /// Requires `level` if the requirement has no level yet.
@@ -101,6 +105,11 @@ impl Waivers {
     /// Whether any cycle is waived.
     pub(crate) fn has_cycles(self) -> bool {
         all_classes().flat_map(cycle_names).any(|name| self.contains(&name))
+    }
+
+    /// Whether a cycle of unknown kind may be waived.
+    pub(crate) fn may_cover_unknown_cycle(self) -> bool {
+        self.has_cycles() || self.contains(Anomaly::LostUpdate.name())
     }
 
     /// Whether all cycles that belong to `class` and to no weaker class are waived.

@@ -5,7 +5,7 @@
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::order::{Lists, is_usable};
+use super::order::Lists;
 use crate::transactions::graph::{Edge, Kind, edge_filter};
 use crate::transactions::history::record::{Branch, Key, Status};
 use crate::transactions::levels::level::{CycleClass, Order};
@@ -49,7 +49,7 @@ fn rolled_back(lists: &Lists<'_>, key: &Key) -> Vec<u32> {
 fn ww_edges(lists: &Lists<'_>, key: &Key, undone: &FxHashSet<u32>) -> Option<Vec<Edge>> {
     let stayed = |element: &u32| {
         let writer = lists.writer(*element);
-        is_usable(lists.record, *element)
+        lists.record.is_usable(*element)
             && lists.took_effect[writer as usize]
             && !undone.contains(&writer)
     };

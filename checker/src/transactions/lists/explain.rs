@@ -1,6 +1,6 @@
 //! Explains a dependency edge by the appends and reads behind it.
 
-use super::order::{Lists, is_usable};
+use super::order::Lists;
 use crate::transactions::access_index::UNREAD;
 use crate::transactions::graph::{Edge, Kind};
 use crate::transactions::history::record::{Status, Step};
@@ -14,7 +14,7 @@ pub(crate) fn of(lists: &Lists<'_>, edge: Edge) -> Option<(Reason, Option<u32>)>
     let name = |key: u32| record.codes.value(record.keys[key as usize].code);
     let appends = |of: u32| {
         record.steps_of(of).iter().filter_map(|step| match *step {
-            Step::Append { key, element } if is_usable(record, element) => Some((key, element)),
+            Step::Append { key, element } if record.is_usable(element) => Some((key, element)),
             _ => None,
         })
     };
@@ -48,7 +48,7 @@ pub(crate) fn of(lists: &Lists<'_>, edge: Edge) -> Option<(Reason, Option<u32>)>
             let known = &record.keys[key as usize];
             let list = &known.branch(branch)?.list[..length as usize];
             let mut written = list.iter().rev().filter_map(|code| known.appended.get(code));
-            let written = written.find(|it| is_usable(record, **it) && lists.writer(**it) == from);
+            let written = written.find(|it| record.is_usable(**it) && lists.writer(**it) == from);
             Some((Reason::WasRead { key: name(key), value: value(*written?) }, None))
         }),
 

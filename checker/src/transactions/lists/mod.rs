@@ -19,24 +19,24 @@ use super::access_index::{AccessIndex, AccessTable, ListOrder};
 use super::cycles::ShouldStop;
 use super::graph::{Edge, Graph, Kind, Node};
 use super::history::record::{Access, Record, Step};
-use super::levels::anomalies::Occurrence;
+use super::levels::anomalies::Report;
 use super::levels::level::{CycleClass, Dependencies};
 use super::reason::Reason;
 use super::versions::{Resolution, Versions};
 use crate::value::Value;
-use order::{Lists, is_usable};
+use order::Lists;
 
 impl Versions for Lists<'_> {
     fn record(&self) -> &Record {
         self.record
     }
 
-    fn anomalies(&self) -> Vec<Occurrence> {
-        scan::find(self)
+    fn anomalies(&self, report: Report<'_>) {
+        scan::find(self, report);
     }
 
-    fn lost_update(&self) -> Option<Occurrence> {
-        scan::lost_update(self.record)
+    fn lost_updates(&self, report: Report<'_>) {
+        scan::lost_updates(self.record, report);
     }
 
     /// Reads fix the version order, so all levels share one graph.
@@ -77,7 +77,7 @@ impl Versions for Lists<'_> {
                     Step::Read { key, length, branch } => {
                         read.extend(self.version(key, length, branch, one));
                     }
-                    Step::Append { key, element } if is_usable(record, element) => {
+                    Step::Append { key, element } if record.is_usable(element) => {
                         wrote.push(Access { key, version: element });
                     }
                     _ => {}
@@ -96,10 +96,21 @@ impl Versions for Lists<'_> {
         AccessIndex { record, took_effect, reads, writes, list_order, before: self.before.clone() }
     }
 
-    /// The order of unread elements matters for snapshot isolation only.
     fn resolve(&self, graph: &Graph, class: CycleClass, should_stop: ShouldStop<'_>) -> Resolution {
+        match divergent::is_acyclic(self, class) {
+            true => self.order_unread(graph, class, should_stop),
+            false => Resolution::Undecided,
+        }
+    }
+
+    /// The order of unread elements matters for snapshot isolation only.
+    fn order_unread(
+        &self,
+        graph: &Graph,
+        class: CycleClass,
+        should_stop: ShouldStop<'_>,
+    ) -> Resolution {
         match class.0 {
-            _ if !divergent::is_acyclic(self, class) => Resolution::Undecided,
             Dependencies::Snapshots => unread::resolve(self, graph, class, should_stop),
             _ => Resolution::Holds,
         }

@@ -30,7 +30,7 @@ pub(crate) struct Lists<'a> {
 pub(crate) struct Order {
     /// The index of the key's longest [`Branch`] of reads, which defines the order.
     pub branch: u32,
-    /// The usable elements of that branch (see [`is_usable`]).
+    /// The usable elements of that branch (see [`Record::is_usable`]).
     pub elements: Vec<u32>,
     /// By prefix length: the number of usable elements. `None` if all elements are usable.
     counts: Option<Vec<u32>>,
@@ -65,13 +65,6 @@ pub(crate) fn has_aborted(record: &Record, element: u32) -> bool {
         && record.transactions[element.transaction as usize].status == Status::Aborted
 }
 
-/// Whether an element has a unique writer, which may have committed.
-pub(crate) fn is_usable(record: &Record, element: u32) -> bool {
-    let element = record.elements[element as usize];
-    let writer = &record.transactions[element.transaction as usize];
-    !element.is_ambiguous && writer.status != Status::Aborted
-}
-
 impl<'a> Lists<'a> {
     pub fn new(record: &'a Record) -> Lists<'a> {
         let mut positions = vec![UNREAD; record.elements.len()];
@@ -103,7 +96,7 @@ impl<'a> Lists<'a> {
                 let is_first = element.is_some_and(|one| positions[one as usize] == UNREAD);
                 if let Some(element) = element.filter(|_| is_first) {
                     positions[element as usize] = position as u32;
-                    if is_usable(record, element) {
+                    if record.is_usable(element) {
                         took_effect[record.elements[element as usize].transaction as usize] = true;
                         elements.push(element);
                     }
@@ -112,6 +105,7 @@ impl<'a> Lists<'a> {
                 let anomaly = match element {
                     None if key.initial.get(position) == Some(code) => None,
                     None => Some(&mut garbage),
+                    Some(element) if record.elements[element as usize].is_ambiguous => None,
                     Some(_) if !is_first => Some(&mut repeated),
                     Some(element) if has_aborted(record, element) => Some(&mut aborted),
                     Some(_) => None,
@@ -162,7 +156,7 @@ impl<'a> Lists<'a> {
         for (key, order) in self.record.keys.iter().zip(&self.orders) {
             for (branch, _) in key.branches().filter(|(_, at)| *at != order.branch) {
                 for element in branch.list.iter().filter_map(|code| key.appended.get(code)) {
-                    if is_usable(self.record, *element) {
+                    if self.record.is_usable(*element) {
                         let writer = self.record.elements[*element as usize].transaction;
                         self.took_effect[writer as usize] = true;
                     }
@@ -181,7 +175,7 @@ impl<'a> Lists<'a> {
             // With incompatible orders, the element may have been read in another branch.
             let is_compatible = self.record.keys[key as usize].branches().count() < 2;
             let is_usable =
-                is_usable(self.record, element) && self.took_effect[transaction as usize];
+                self.record.is_usable(element) && self.took_effect[transaction as usize];
             if is_unread && is_new && is_compatible && is_usable {
                 order.unread.push(transaction);
             }
@@ -241,6 +235,7 @@ impl<'a> Lists<'a> {
                         Step::Append { element, key } => {
                             self.emit_ww(transaction, key, element, emit)
                         }
+                        Step::Read { .. } if self.record.excludes_reads(transaction) => {}
                         Step::Read { key, length, branch } => {
                             self.emit_wr_and_rw(transaction, key, length, branch, emit);
                         }
@@ -280,7 +275,7 @@ impl<'a> Lists<'a> {
     fn emit_ww(&self, transaction: u32, key: u32, element: u32, emit: &mut dyn FnMut(Edge)) {
         let position = self.positions[element as usize];
         let order = &self.orders[key as usize];
-        if position == UNREAD || !is_usable(self.record, element) {
+        if position == UNREAD || !self.record.is_usable(element) {
             return;
         }
         let Some(count) = order.count(position, order.branch).filter(|count| *count > 0) else {
@@ -333,6 +328,9 @@ impl<'a> Lists<'a> {
 
     /// The version that a read observed, ignoring the reader's own trailing appends.
     pub fn version(&self, key: u32, length: u32, branch: u32, reader: u32) -> Option<Access> {
+        if self.record.excludes_reads(reader) {
+            return None;
+        }
         let order = &self.orders[key as usize];
         let others = self.without_own(order, order.count(length, branch)?, reader);
         let first = self.record.elements.len() as Version + key;
@@ -347,7 +345,7 @@ impl<'a> Lists<'a> {
         }
         let key = &self.record.keys[key as usize];
         let list = &key.branch(branch)?.list[..length as usize];
-        let last = key.appended.get(list.last()?).filter(|it| is_usable(self.record, **it))?;
+        let last = key.appended.get(list.last()?).filter(|it| self.record.is_usable(**it))?;
         Some(self.writer(*last)).filter(|writer| *writer != reader)
     }
 

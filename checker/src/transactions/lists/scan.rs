@@ -4,7 +4,7 @@
 use super::order::{Lists, has_aborted};
 use crate::transactions::access_index::UNREAD;
 use crate::transactions::history::record::{NO_BRANCH, Record, Status, Step};
-use crate::transactions::levels::anomalies::{Anomaly, Occurrence};
+use crate::transactions::levels::anomalies::{Anomaly, Occurrence, Report};
 
 /// The current transaction's accesses to one key.
 #[derive(Clone, Copy, Debug)]
@@ -28,14 +28,9 @@ impl KeyState {
     }
 }
 
-/// The first occurrence of each anomaly, except lost updates.
-pub(crate) fn find(lists: &Lists<'_>) -> Vec<Occurrence> {
+/// Reports the anomalies, except lost updates.
+pub(crate) fn find(lists: &Lists<'_>, report: Report<'_>) {
     let record = lists.record;
-    let mut first: [Option<Occurrence>; Anomaly::ALL.len()] = Default::default();
-    let mut report = |occurrence: Occurrence| {
-        first[occurrence.anomaly as usize].get_or_insert(occurrence);
-    };
-
     let mut state = vec![KeyState::new(u32::MAX); record.keys.len()];
     for transaction in 0..record.transactions.len() as u32 {
         if record.transactions[transaction as usize].status != Status::Committed {
@@ -62,7 +57,7 @@ pub(crate) fn find(lists: &Lists<'_>) -> Vec<Occurrence> {
                 }
 
                 Step::Read { length, branch, .. } => {
-                    check_read(lists, transaction, key, length, branch, &mut report);
+                    check_read(lists, transaction, key, length, branch, report);
                     if lists.orders[key as usize].count(length, branch).is_none() {
                         continue;
                     }
@@ -81,12 +76,31 @@ pub(crate) fn find(lists: &Lists<'_>) -> Vec<Occurrence> {
         }
     }
 
-    check_keys(lists, &mut report);
-    first.into_iter().flatten().collect()
+    check_keys(lists, report);
+    if record.keys.iter().any(|key| key.branches.len() > 1) {
+        first_incompatible_read(record).into_iter().for_each(report);
+    }
+}
+
+/// The first read that contradicts an earlier one, with the longest read of its key until then.
+fn first_incompatible_read(record: &Record) -> Option<Occurrence> {
+    let mut longest = vec![(0, 0); record.keys.len()];
+    for (step, transaction) in record.all_steps() {
+        let Step::Read { key, length, branch } = step else { continue };
+        let (known, reader) = longest[key as usize];
+        if branch != 0 {
+            let base = Occurrence::new(Anomaly::IncompatibleOrder, key, transaction);
+            return Some(Occurrence { other: Some(reader), ..base });
+        }
+        if length > known {
+            longest[key as usize] = (length, transaction);
+        }
+    }
+    None
 }
 
 /// Finds the anomalies in the longest read of each branch.
-fn check_keys(lists: &Lists<'_>, report: &mut impl FnMut(Occurrence)) {
+fn check_keys(lists: &Lists<'_>, report: Report<'_>) {
     let record = lists.record;
     for (number, key) in (0..).zip(&record.keys) {
         let order = &lists.orders[number as usize];
@@ -105,16 +119,13 @@ fn check_keys(lists: &Lists<'_>, report: &mut impl FnMut(Occurrence)) {
                 report(Occurrence { element, transaction, ..base(Anomaly::DuplicateElements) });
             }
         }
-        if let Some(other) = key.branches().find(|(_, at)| *at != order.branch) {
-            report(Occurrence { other: Some(other.0.reader), ..base(Anomaly::IncompatibleOrder) });
-        }
         let committed = |element: &&u32| {
             let writer = lists.writer(**element) as usize;
             record.transactions[writer].status == Status::Committed
         };
         if let Some(position) = order.aborted
-            && let Some(over) = order.elements.iter().rev().find(committed)
-            && lists.positions[*over as usize] > position
+            && let Some(over) = (order.elements.iter().filter(committed))
+                .find(|it| lists.positions[**it as usize] > position)
         {
             let element = at(position);
             let other = element.map(|element| lists.writer(element));
@@ -124,14 +135,14 @@ fn check_keys(lists: &Lists<'_>, report: &mut impl FnMut(Occurrence)) {
     }
 }
 
-/// Finds the anomalies of one read: a wrong initial prefix, garbage, G1a and G1b.
+/// Finds the anomalies of one read: a wrong initial prefix, garbage, a duplicate, G1a and G1b.
 fn check_read(
     lists: &Lists<'_>,
     transaction: u32,
     key: u32,
     length: u32,
     branch: u32,
-    report: &mut impl FnMut(Occurrence),
+    report: Report<'_>,
 ) {
     let (record, order) = (lists.record, &lists.orders[key as usize]);
     let base = |anomaly| Occurrence::new(anomaly, key, transaction);
@@ -168,6 +179,9 @@ fn check_read(
         report(Occurrence { value: Some(list[position as usize]), ..base(Anomaly::GarbageRead) });
     }
     let at = |position: u32| known.appended.get(&list[position as usize]).copied();
+    if let Some(position) = order.repeated.filter(|it| branch == order.branch && *it < length) {
+        report(Occurrence { element: at(position), ..base(Anomaly::DuplicateElements) });
+    }
     if let Some(element) = aborted.and_then(at) {
         let other = Some(lists.writer(element));
         report(Occurrence { other, element: Some(element), ..base(Anomaly::G1a) });
@@ -183,8 +197,8 @@ fn check_read(
     }
 }
 
-/// Two committed transactions that read the same version of a key, and then both wrote it.
-pub(crate) fn lost_update(record: &Record) -> Option<Occurrence> {
+/// Reports pairs of committed transactions that read the same version of a key, and then both wrote it.
+pub(crate) fn lost_updates(record: &Record, report: Report<'_>) {
     let mut updates = rustc_hash::FxHashMap::default();
     let mut read = vec![(u32::MAX, 0, 0); record.keys.len()];
     for transaction in 0..record.transactions.len() as u32 {
@@ -211,12 +225,11 @@ pub(crate) fn lost_update(record: &Record) -> Option<Occurrence> {
                     {
                         let (other, element) = (Some(other), Some(element));
                         let base = Occurrence::new(Anomaly::LostUpdate, key, transaction);
-                        return Some(Occurrence { other, element, ..base });
+                        report(Occurrence { other, element, ..base });
                     }
                 }
                 Step::ReadRegister { .. } => {}
             }
         }
     }
-    None
 }

@@ -3,7 +3,7 @@
 use rustc_hash::FxHashMap;
 
 use crate::transactions::graph::Span;
-use crate::transactions::history::record::{Access, Record, Status, Step, Version};
+use crate::transactions::history::record::{Access, Excluded, Record, Status, Step, Version};
 use crate::transactions::versions::{Action, Part};
 
 /// The read and write sets of a history on registers.
@@ -63,7 +63,8 @@ impl<'a> Registers<'a> {
 
     fn add(&mut self, transaction: u32) {
         let (reads, writes) = (self.all_reads.len(), self.all_writes.len());
-        if self.took_effect[transaction as usize] {
+        let excluded = self.record.transactions[transaction as usize].excluded;
+        if self.took_effect[transaction as usize] && excluded != Excluded::All {
             for step in self.record.steps_of(transaction) {
                 match *step {
                     Step::Append { key, element } => {
@@ -73,6 +74,7 @@ impl<'a> Registers<'a> {
                             None => self.all_writes.push(write),
                         }
                     }
+                    Step::ReadRegister { .. } if excluded == Excluded::Reads => {}
                     Step::ReadRegister { key, slot } => {
                         let known = |all: &[Access]| all.iter().any(|it| it.key == key);
                         let is_first =
@@ -100,7 +102,7 @@ impl<'a> Registers<'a> {
     /// The version that a step read, unless the reader wrote it.
     pub fn external_read(&self, reader: u32, step: Step) -> Option<Access> {
         let Step::ReadRegister { key, slot } = step else { return None };
-        let version = self.version(key, slot)?;
+        let version = self.version(key, slot).filter(|_| !self.record.excludes_reads(reader))?;
         (self.writer(version) != Some(reader)).then_some(Access { key, version })
     }
 
@@ -120,10 +122,8 @@ impl<'a> Registers<'a> {
         match known.appended.get(&code) {
             Some(element) => {
                 let one = self.record.elements[*element as usize];
-                let writer = &self.record.transactions[one.transaction as usize];
-                let is_usable = !one.is_ambiguous && writer.status != Status::Aborted;
                 // An intermediate read is reported as G1b instead.
-                (is_usable && !one.is_intermediate).then_some(*element)
+                (self.record.is_usable(*element) && !one.is_intermediate).then_some(*element)
             }
             None if known.initial == [code] => Some(self.first(key)),
             None => None,

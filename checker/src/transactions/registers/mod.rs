@@ -23,7 +23,7 @@ use super::access_index::{AccessIndex, AccessTable, sessions};
 use super::cycles::ShouldStop;
 use super::graph::{Edge, Graph, Kind, Node, Span};
 use super::history::record::{Access, Record, Status, Step, Version};
-use super::levels::anomalies::{Anomaly, Occurrence};
+use super::levels::anomalies::{Anomaly, Occurrence, Report};
 use super::levels::level::{CycleClass, Dependencies, Order};
 use super::reason::Reason;
 use super::versions::{Basis, Inference, Resolution, Versions};
@@ -115,12 +115,8 @@ impl Versions for Registers<'_> {
         self.record
     }
 
-    fn anomalies(&self) -> Vec<Occurrence> {
+    fn anomalies(&self, report: Report<'_>) {
         let record = self.record;
-        let mut first: [Option<Occurrence>; Anomaly::ALL.len()] = Default::default();
-        let mut report = |occurrence: Occurrence| {
-            first[occurrence.anomaly as usize].get_or_insert(occurrence);
-        };
 
         // By key: the value that the transaction last wrote or read, and whether that access was a
         // read.
@@ -190,16 +186,9 @@ impl Versions for Registers<'_> {
                 }
             }
         }
-
-        // A fuzzy read is an internal anomaly, too.
-        if let Some(fuzzy) = first[Anomaly::FuzzyRead as usize] {
-            first[Anomaly::Internal as usize]
-                .get_or_insert(Occurrence { anomaly: Anomaly::Internal, ..fuzzy });
-        }
-        first.into_iter().flatten().collect()
     }
 
-    fn lost_update(&self) -> Option<Occurrence> {
+    fn lost_updates(&self, report: Report<'_>) {
         let mut updates: FxHashMap<Version, u32> = FxHashMap::default();
         for transaction in self.transactions() {
             for read in self.reads(transaction) {
@@ -208,11 +197,10 @@ impl Versions for Registers<'_> {
                 if let Some(other) = updates.insert(read.version, transaction) {
                     let (other, element) = (Some(other), Some(write.version));
                     let base = Occurrence::new(Anomaly::LostUpdate, read.key, transaction);
-                    return Some(Occurrence { other, element, ..base });
+                    report(Occurrence { other, element, ..base });
                 }
             }
         }
-        None
     }
 
     fn graph(&self, class: CycleClass) -> Rc<Graph> {

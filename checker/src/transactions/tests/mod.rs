@@ -1,13 +1,18 @@
 //! Histories with known verdicts, and small random histories checked against brute force.
 
+mod cases;
 mod closure;
+mod forgeries;
 mod levels;
 mod lists;
 mod monotonicity;
+mod notation;
 mod oracle;
+mod phenomena;
 mod registers;
 mod search;
 mod snapshots;
+mod survey;
 mod tampering;
 mod views;
 mod waivers;

@@ -173,3 +173,26 @@ fn an_abandoned_search_is_undecided() {
     let judged = history.judge_isolation(Level::SnapshotIsolation.into(), &|| true).unwrap();
     assert_eq!(judged.holds, None);
 }
+
+#[test]
+#[ignore = "second tier"]
+fn frequent_anomalies_leave_nothing_unexamined() {
+    for (keys, reads) in [(Keys::Lists, 50), (Keys::Lists, 15), (Keys::Registers, 50)] {
+        let store = Store { transactions: 1_500, missed: 100, reads, ..USUAL };
+        let mut history = store.history(&mut Draw::of_seed(1));
+        for step in history.iter_mut().flat_map(|it| &mut it.steps) {
+            if let (Keys::Registers, Step::Read(_, list)) = (keys, step) {
+                *list = Vec::from_iter(list.last().copied());
+            }
+        }
+
+        for level in ["strict-serializable", "strong-snapshot-isolation"] {
+            let found = super::survey::survey(keys, &history, level, "");
+            assert_eq!(
+                (found.judgement.holds, found.unexamined),
+                (Some(false), None),
+                "{keys:?} {reads} {level}"
+            );
+        }
+    }
+}
