@@ -45,6 +45,9 @@ fn reads_of_lists() {
             "PL-2: wx1; wx2; wx2; rx12; rx22 => incompatible-order",
             "PL-2: wx1; wx2 ry1; rx1; rx2 wy1 => G1c incompatible-order",
             "PL-2: wx1; rx1 rx wx2 => valid",
+            "PL-2: wx1; wx2; rx12; rx7 => garbage-read incompatible-order",
+            "read-atomic: wx1 rx12; wx2 => G1c internal",
+            "monotonic-view: wx1 wy1; rx1 ry rx1 => G-single-item",
             "PL-2: rx1 rx wx1 => future-read",
             "PL-3: wx1 wx2 rx21 => internal",
             "PL-3: wx1 wx2 wx3 rx213 => internal",
@@ -108,6 +111,7 @@ fn waivers_cover_only_their_own_anomalies() {
         "PL-SS G-single: wz1; wx1 wy1; rx1 ry | rz => G-single-item-process",
         "PL-SS G-single-process: wx1 | rx => valid",
         "PL-SS G-single-process: wx1 | rx; rx => G-single-item-realtime",
+        "PL-3 lost-update: rx wx1; rx wx2; ru wv1; rv wu1 => G2-item",
         "PL-2 G1a: wx1 fail; rx1 => valid",
         "PL-2 G1c: wx1 ry1; wy1 rx1 => valid",
         "read-atomic G-single: wx1 wy1; rx1 ry => valid",
@@ -129,12 +133,16 @@ fn waivers_cover_only_their_own_anomalies() {
             "PL-SS G0 G1c-realtime: wu1 wv1; wu2 wv2; ru12 rv21 | wx1 | -; wx2; rx21 => G0-realtime",
             "PL-3 lost-update: wx1 wy1; wx2 wy2; rx12 ry21 => G0",
             "PL-SI lost-update: rx wx1 rz1; ry wx2; wy1 wz1 => G-single-item",
+            "PL-3 lost-update: rx wx1 wy1; rx wx2 ry; rx12 => G-single-item",
+            "PL-3 G-single: rx wx1 wy1; wx2 ry; rx12 => valid",
+            "PL-2 G0: wx1 wy1 ry21; wx2 wy2; rx12 => valid",
             "PL-2 incompatible-order: wx1; wx2; rx1; rx2 => unknown",
         ],
     );
     assert_results(
         Registers,
         &[
+            "PL-2+ G-single: wx1 wy1; wx2 wy2; rx1 ry2 => valid",
             "PL-3 G1c: rx2 wx1; rx1 wx2 => valid",
             "PL-SI G-single: rx wx1 wy1; ry wx2 => valid",
             "PL-SI G0: rx wx1 wy1; ry wx2 => unknown",
@@ -156,6 +164,7 @@ fn an_initial_value_may_also_be_written() {
         (Registers, Same(1.into()), "rx1 wx1 rx1", Some(true)),
         (Registers, Same(1.into()), "wx1 | wx2 | rx1", None),
         (Registers, Same(1.into()), "rx1 | wx1 | wx2 | rx2", Some(true)),
+        (Registers, Same(1.into()), "rx7 | wx1", Some(false)),
         (Registers, Unknown, "rx1 | wx1", Some(true)),
         (Registers, Unknown, "rx1 wx1", Some(true)),
         (Registers, Unknown, "wx1 fail | rx1", Some(true)),
@@ -171,4 +180,14 @@ fn an_initial_value_may_also_be_written() {
             recorded(keys, &parse(history)).assess(Requirement::default(), &initial, &|| false);
         assert_eq!(all.unwrap()[0].judgement.holds, holds, "{initial:?}: {history}");
     }
+}
+
+#[test]
+fn a_guessed_initial_read_refutes_none_of_several_levels() {
+    let levels = ["PL-2", "PL-SS"].map(|it| it.parse().unwrap());
+    let requirement = Requirement::new(&levels, Default::default());
+    let history = recorded(Registers, &parse("wx1 | wx2 | rx1"));
+
+    let all = history.assess(requirement, &InitialState::Same(1.into()), &|| false).unwrap();
+    assert_eq!(Vec::from_iter(all.iter().map(|it| it.judgement.holds)), [Some(true), None]);
 }

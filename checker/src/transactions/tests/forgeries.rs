@@ -80,6 +80,11 @@ fn an_edge_between_lists_needs_each_premise() {
     );
     needs("wwx12 wry1", &["wx1 ry1; wx2 wy1; rx rx1"]);
     needs("wry1 rwx1", &["wx1 wy1; ry ry1 rx rx1"]);
+    needs("rwx1 wwy12", &["rx wy2; wx1 wy1 info; ry1", "rx wy2; wx1 wy1 info; ry"]);
+
+    let mut unwitnessed = claim(Lists, "G1c", "wwx12 wry1", "wx1 ry1; wx2 wy1; rx12");
+    unwitnessed.transactions.pop();
+    assert!(check_cycle(&unwitnessed).is_err());
     assert!(check_cycle(&claim(Lists, "G0", "", "wx1")).is_err());
 }
 
@@ -168,4 +173,35 @@ fn a_history_of_one_cycle_is_confirmed_at_exactly_the_levels_that_it_violates() 
 fn is_guarantee(level: Isolation) -> bool {
     use Isolation::*;
     [ReadYourWrites, MonotonicReads, MonotonicWrites, WritesFollowReads, Pram].contains(&level)
+}
+
+#[test]
+fn an_indeterminate_transaction_has_no_end_and_no_reads() {
+    for (keys, edges, history) in [
+        (Lists, "realtime rwx1", "wx1 | rx; rx1"),
+        (Lists, "rwx1 wry1", "rx ry1 wz1; wx1 wy1; rz1"),
+        // Nobody else read its write, so it may have aborted.
+        (Registers, "rwx_1 rwy_1", "rx wy1 ry1; ry wx1"),
+        (Registers, "wwx12 wry1", "wx1 ry1 | wx2 wy1; rx1"),
+    ] {
+        let mut cycle = claim(keys, "G1c-realtime", edges, history);
+        assert_eq!(check_cycle(&cycle), Ok(()), "{history}");
+        cycle.transactions[0].is_committed = None;
+        assert!(check_cycle(&cycle).is_err(), "{history}");
+    }
+}
+
+#[test]
+fn a_level_allows_a_cycle_that_only_resembles_its_own() {
+    for (level, edges, history) in [
+        ("causal", "wwx12 wrz1 rwy1", "wx1 wy1; wx2 wz1; rz1 ry; rx12"),
+        ("monotonic-writes", "wrx1 wrz1 rwy1", "wx1 wy1; rx1 wz1; rz1 ry"),
+        ("writes-follow-reads", "wwx12 rwy1", "wx1 wy1; wx2 ry; rx12"),
+        ("read-your-writes", "wrx1 rwy1", "wx1 wy1; rx1 ry"),
+        ("monotonic-reads", "process rwx1", "wx1 | rx"),
+    ] {
+        let result =
+            check_violation(&claim(Lists, "G-single", edges, history), level.parse().unwrap());
+        assert!(result.is_err_and(|why| why.contains("allows")), "{level}");
+    }
 }

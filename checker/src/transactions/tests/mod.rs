@@ -3,6 +3,7 @@
 mod cases;
 mod closure;
 mod forgeries;
+mod input;
 mod levels;
 mod lists;
 mod monotonicity;

@@ -6,6 +6,7 @@ use super::super::graph::Kind::{self, Process, RealTime, Rw, Wr, Ww};
 use super::super::{InitialState, Isolation, Level};
 use super::levels::assess;
 use super::oracle::{Draw, Keys, Step, Transaction};
+use super::survey::survey;
 use crate::history::EventKind;
 use crate::transactions::{Dependencies, Order};
 
@@ -242,4 +243,40 @@ fn levels_of_lists_agree_with_their_definitions() {
             );
         }
     }
+}
+
+#[test]
+fn a_waiver_passes_exactly_the_histories_without_another_cycle() {
+    const NAMES: [&str; 5] = ["G0", "G1c", "G-single", "G-nonadjacent", "G2"];
+    let mut passed = 0;
+    for seed in 1..=600 {
+        let mut draw = Draw::of_seed(seed);
+        let history = History::draw(&mut draw);
+        let waived = Vec::from_iter(NAMES.into_iter().filter(|_| draw.chance(65)));
+
+        // Between two transactions, only the first of ww, wr and rw counts.
+        let is_strongest = |cycle: &Vec<Edge>| {
+            cycle.iter().zip(cycle.iter().cycle().skip(1)).all(|(before, edge)| {
+                history.edges(before.to).iter().all(|it| it.to != edge.to || edge.kind <= it.kind)
+            })
+        };
+        let name = |cycle: &Vec<Edge>| {
+            let levels = ["PL-1", "PL-2", "PL-2+", "PL-SI", "PL-3"].into_iter();
+            levels.zip(NAMES).find(|(it, _)| history.proscribes(it.parse().unwrap(), cycle))
+        };
+        let mut others = history.cycles();
+        others.retain(|it| {
+            it.iter().all(|edge| edge.kind <= Rw)
+                && name(it).is_some_and(|(_, name)| !waived.contains(&name))
+        });
+
+        let found = survey(Keys::Lists, &history.transactions, "PL-3", &waived.join(" "));
+        match found.judgement.holds {
+            Some(true) => assert!(!others.iter().any(is_strongest), "{seed}"),
+            Some(false) => assert!(!others.is_empty(), "{seed}"),
+            None => panic!("{seed} is undecided"),
+        }
+        passed += u32::from(found.judgement.holds == Some(true) && !found.waived.is_empty());
+    }
+    assert!(passed > 50, "{passed}");
 }

@@ -47,7 +47,8 @@ impl Anomaly {
         operations.sort_by_key(|operation| operation.invoked);
         operations.dedup_by_key(|operation| operation.invoked);
         let place = if key.is_empty() { String::new() } else { format!(" on key {key}") };
-        let key = (!key.is_empty()).then(|| Value::text(key));
+        let key =
+            (!key.is_empty()).then(|| key.parse().map_or_else(|_| Value::text(key), Value::Int));
         Anomaly { key, ..Anomaly::new(name, format!("{name}{place}: {why}"), operations) }
     }
 
