@@ -56,6 +56,8 @@ pub struct Assessment {
     pub violations: Vec<Violation>,
     /// Why `violations` may lack a kind of anomaly, although the requirement wants each.
     pub unexamined: Option<String>,
+    /// Whether `violations` omits later cycles that resemble a listed one, on the same keys.
+    pub omits_variants: bool,
     /// The cycle classes that are not known to hold.
     pub(super) open_classes: Vec<CycleClass>,
 }
@@ -249,6 +251,7 @@ impl Judge<'_> {
             witness,
             violations,
             unexamined: None,
+            omits_variants: false,
             open_classes,
         }
     }

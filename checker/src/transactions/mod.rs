@@ -45,6 +45,7 @@ mod schedule;
 mod survey;
 #[cfg(test)]
 mod tests;
+mod variants;
 pub mod verify;
 mod versions;
 mod violation;

@@ -23,6 +23,7 @@ use super::levels::definition::{Definition, Pattern, Scope, Visibility};
 use super::levels::isolation::Isolation;
 use super::levels::level::{CycleClass, Dependencies, all_classes, is_within};
 use super::levels::requirement::Waivers;
+use super::variants::Instances;
 use super::versions::{Basis, Resolution, Versions};
 use super::versions_of;
 use super::violation::Violation;
@@ -48,11 +49,13 @@ pub(super) fn complete(
     should_stop: ShouldStop<'_>,
 ) {
     let level = assessment.judgement.level;
-    let excluded = Exclusions::none(record);
-    let mut survey = Survey { record, assessment, excluded, waivers, should_stop };
+    let (excluded, mut all) = (Exclusions::none(record), Instances::default());
+    let mut survey =
+        Survey { record, assessment, excluded, instances: &mut all, waivers, should_stop };
 
     let searched = survey.search(level).err().map(str::to_owned);
     assessment.unexamined = survey.doubt_about_input(level).or(searched);
+    all.fold_variants(assessment);
     assessment.violations.sort_by_key(|it| it.line);
 }
 
@@ -71,6 +74,7 @@ struct Survey<'a> {
     record: &'a mut Record,
     assessment: &'a mut Assessment,
     excluded: Exclusions,
+    instances: &'a mut Instances,
     waivers: Waivers,
     should_stop: ShouldStop<'a>,
 }
@@ -135,7 +139,14 @@ impl Survey<'_> {
             self.excluded.apply(self.record);
             let result = {
                 let (versions, excluded) = (&*versions_of(self.record), &mut self.excluded);
-                check(&mut Check { versions, excluded, waivers, should_stop, round })
+                check(&mut Check {
+                    versions,
+                    excluded,
+                    instances: self.instances,
+                    waivers,
+                    should_stop,
+                    round,
+                })
             };
 
             match result {
@@ -213,22 +224,30 @@ impl Survey<'_> {
     fn schedule(&mut self, level: Isolation) -> Result<(), Doubt> {
         self.exclude_anomalous_reads(level);
         let class @ (_, order) = Definition::of(level).acyclic;
-        if matches!(self.resolve(class), Resolution::Holds | Resolution::Scheduled(_)) {
-            return Ok(());
-        }
+        let mut resolution = self.resolve(class);
+        let needs_name = match &resolution {
+            Resolution::NoOrder(transactions, _) => {
+                !self.instances.overlap(self.record, transactions)
+            }
+            other => *other == Resolution::Undecided,
+        };
 
         // A weaker level may name the anomaly. Its doubts are settled by the search that follows.
-        for weaker in Isolation::all().filter(|it| level.implies(*it)) {
-            let _ = self.stale_reads(&Definition::of(weaker));
+        if needs_name {
+            for weaker in Isolation::all().filter(|it| level.implies(*it)) {
+                let _ = self.stale_reads(&Definition::of(weaker));
+            }
+            resolution = self.resolve(class);
         }
 
-        match self.resolve(class) {
+        match resolution {
             Resolution::NoOrder(..) if self.waivers.may_cover_unknown_cycle() => Err(MASKED),
             Resolution::NoOrder(transactions, why) => {
                 // A refutation that the verdict already has may assume a weaker order.
                 if self.assessment.no_order_under.is_none() {
                     self.assessment.no_order_under = Some(order);
                     let finding = without_order(&*self.remainder(), &transactions, &why);
+                    self.instances.add(self.record, &finding.name, &transactions);
                     self.list(finding);
                 }
                 Ok(())
@@ -243,6 +262,7 @@ impl Survey<'_> {
 struct Check<'a> {
     versions: &'a dyn Versions,
     excluded: &'a mut Exclusions,
+    instances: &'a mut Instances,
     waivers: Waivers,
     should_stop: ShouldStop<'a>,
     round: usize,
@@ -284,6 +304,9 @@ impl Check<'_> {
         let is_waived = proof.iter().all(|cycle| self.is_waived_update(cycle));
         let findings =
             Vec::from_iter((!is_waived).then(|| of_cycles(self.versions, &proof, class)));
+        findings
+            .iter()
+            .for_each(|it| self.instances.add(self.versions.record(), &it.name, &writers));
         match self.round < PAIRWISE_ROUNDS {
             true => Round::Blamed(findings),
             false => self.blame_unread(class, findings),
@@ -308,9 +331,17 @@ impl Check<'_> {
 
     fn visibility(&mut self, scope: Visibility) -> Round {
         let checks = VisibilityChecks::new(self.versions, self.should_stop);
+        let before = self.excluded.clone();
         match checks.judge(scope, Some(self.excluded)) {
             CheckResult::Holds => Round::Holds,
-            CheckResult::Violated(finding) => Round::Blamed(vec![finding]),
+            CheckResult::Violated(finding) => {
+                for blamed in
+                    (0..before.transactions()).filter(|it| before.of(*it) != self.excluded.of(*it))
+                {
+                    self.instances.add(self.versions.record(), &finding.name, &[blamed]);
+                }
+                Round::Blamed(vec![finding])
+            }
             CheckResult::Undecided => Round::Undecided(UNDECIDED),
         }
     }
@@ -335,7 +366,7 @@ impl Check<'_> {
 
     /// Explaining a cycle takes a pass over the history, so only one of each kind is explained: the
     /// earliest of the short ones, or else the shortest.
-    fn earliest_of_each_kind(&self, mut cycles: Vec<Cycle>, class: CycleClass) -> Vec<Finding> {
+    fn earliest_of_each_kind(&mut self, mut cycles: Vec<Cycle>, class: CycleClass) -> Vec<Finding> {
         let (_, order) = class;
         cycles.retain(|cycle| !self.is_waived_update(cycle));
         cycles.sort_by_cached_key(|Cycle { edges }| {
@@ -356,10 +387,13 @@ impl Check<'_> {
             });
 
             let kind = (name(&cycle.edges, order), presumed.count().min(2));
-            if !kinds.contains(&kind) {
+            let transactions = Vec::from_iter(cycle.edges.iter().map(|it| it.from));
+            let at = kinds.iter().position(|it| *it == kind).unwrap_or(kinds.len());
+            if at == kinds.len() {
                 kinds.push(kind);
                 findings.push(of_cycles(self.versions, &[cycle], class));
             }
+            self.instances.add(self.versions.record(), &findings[at].name, &transactions);
         }
         findings
     }

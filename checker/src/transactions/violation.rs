@@ -17,6 +17,8 @@ pub struct Violation {
     /// The line by which all of its transactions had committed or, without a commit, begun. The
     /// readers that only witness the edges of a cycle do not count.
     pub line: u64,
+    /// The name of a related, later finding on the same keys, whose cause it probably shares.
+    pub variant_of: Option<String>,
 }
 
 impl Violation {
@@ -37,7 +39,7 @@ impl Violation {
         let involved = if is_of_readers { finding.transactions.len() } else { involved };
         let line = |one: &Shown| one.lines[usize::from(one.is_committed == Some(true))];
         let line = finding.transactions.iter().take(involved).map(line).max().unwrap_or(0);
-        Violation { finding, keys, line }
+        Violation { finding, keys, line, variant_of: None }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Small histories on either side of each rule.
 
+use super::super::verify::check_witness;
 use super::super::{InitialState, Requirement};
 use super::notation::parse;
 use super::oracle::Keys::{self, Lists, Registers};
@@ -45,6 +46,18 @@ fn reads_of_lists() {
             "PL-2: wx1; wx2; wx2; rx12; rx22 => incompatible-order",
             "PL-2: wx1; wx2 ry1; rx1; rx2 wy1 => G1c incompatible-order",
             "PL-2: wx1; rx1 rx wx2 => valid",
+            "PL-3: wx1 wx2 rx12 => valid",
+            "PL-SS: wx1 wy1 info; wx2 fail | rx ry => valid",
+            "PL-SS: wx1; wx1 | rx => unknown",
+            "PL-3: wx1 wy1; wx2; wx3; wx4; rx12; rx134; rx1 ry => G-single-item incompatible-order",
+            "PL-1: wx1 fail; wx2 wy2; wx3 wy3 fail; wx4 info; rx12; rx2; ry32 => valid",
+            "PL-3U: rx wy1; wx1; rx1 wz1; rz1 ry => G2-item",
+            "PL-3U: rx wy1; wx1; rx1 rz; wz1 ry => G2-item",
+            "monotonic-view: wx1 wy1; rx1 wz1; rz1 ry rz1 => G-single-item",
+            "update-atomic: wx1 wy1; ry wz1 wx2; rx12 => G-single-item",
+            "update-atomic: wx1 wy1; wx2 wz1; wz2 ry; rx12 rz12 => unknown",
+            "update-atomic: rx wy1; ry wx1 => valid",
+            "update-atomic: wx1 wy1; rx1 wz1; rz1 ry => valid",
             "PL-2: wx1; wx2; rx12; rx7 => garbage-read incompatible-order",
             "read-atomic: wx1 rx12; wx2 => G1c internal",
             "monotonic-view: wx1 wy1; rx1 ry rx1 => G-single-item",
@@ -86,6 +99,9 @@ fn reads_of_registers() {
             "PL-2: wx1 ry ry1; wy1 rx1 => G1c",
             "PL-SS: wx1 wy1 info; wx1 | rx1 ry => unknown",
             "PL-SS: wx1 info | rx | rx1 => valid",
+            "PL-SS: wx1 | rx wy1 info | ry1 => valid",
+            "PL-SS: wx1 wx2 wy1; rx1 ry => G1b",
+            "monotonic-reads: wx1; wx2; rx1; rx2 | -; -; rx2; rx1 => cyclic-versions",
             "PL-SS: wx1; wx2 | -; -; rx1 | -; -; -; rx2 => cyclic-versions-realtime",
             "PL-SS: wx1 | -; wx2 | -; -; rx1 => G-single-item-realtime",
             "PL-SI: rx wx1 wy1; ry wx2 => no-order",
@@ -112,6 +128,9 @@ fn waivers_cover_only_their_own_anomalies() {
         "PL-SS G-single-process: wx1 | rx => valid",
         "PL-SS G-single-process: wx1 | rx; rx => G-single-item-realtime",
         "PL-3 lost-update: rx wx1; rx wx2; ru wv1; rv wu1 => G2-item",
+        "PL-SS G1c: wx1 ry1; wy1 rx1; rz1 | -; -; -; wz1 => G1c-realtime",
+        "PL-2+ G1c: wx1 ry1; wy1 rx1; wu1 wv1; ru1 rv => G-single-item",
+        "PL-3 lost-update: rx wy1; wx1 wz1; rz1 ry => G2-item",
         "PL-2 G1a: wx1 fail; rx1 => valid",
         "PL-2 G1c: wx1 ry1; wy1 rx1 => valid",
         "read-atomic G-single: wx1 wy1; rx1 ry => valid",
@@ -136,6 +155,8 @@ fn waivers_cover_only_their_own_anomalies() {
             "PL-3 lost-update: rx wx1 wy1; rx wx2 ry; rx12 => G-single-item",
             "PL-3 G-single: rx wx1 wy1; wx2 ry; rx12 => valid",
             "PL-2 G0: wx1 wy1 ry21; wx2 wy2; rx12 => valid",
+            "strong-read-uncommitted G0: wu1 wv1; wu2 wv2; ru12 rv21 | wx1 | -; wx2; rx21 => G0-realtime",
+            "PL-2.99 G0: wu1 wv1; wu2 wv2; ru12 rv21 | wx1; rx wx2; rx12 => G-single-item",
             "PL-2 incompatible-order: wx1; wx2; rx1; rx2 => unknown",
         ],
     );
@@ -190,4 +211,38 @@ fn a_guessed_initial_read_refutes_none_of_several_levels() {
 
     let all = history.assess(requirement, &InitialState::Same(1.into()), &|| false).unwrap();
     assert_eq!(Vec::from_iter(all.iter().map(|it| it.judgement.holds)), [Some(true), None]);
+}
+
+#[test]
+fn a_stopped_search_behind_a_waived_cycle_proves_nothing() {
+    let requirement = Requirement::new(&["PL-3".parse().unwrap()], "G-single".parse().unwrap());
+    let history = recorded(Lists, &parse("wx1 wy1; rx1 ry"));
+
+    let all = history.assess(requirement, &InitialState::Empty, &|| true).unwrap();
+    assert_eq!(all[0].judgement.holds, None);
+}
+
+#[test]
+fn a_valid_history_of_registers_has_a_witness_on_request() {
+    for wants_witness in [false, true] {
+        let mut requirement = Requirement::new(&[], Default::default());
+        requirement.wants_witness = wants_witness;
+        let history = recorded(Registers, &parse("wx1 info; wy1 fail | rx | rx1"));
+
+        let found = history.assess(requirement, &InitialState::Empty, &|| false).unwrap().remove(0);
+        let checked = found.witness.map(|it| check_witness(&it, found.judgement.level));
+        assert_eq!(checked, wants_witness.then_some(Ok(())));
+    }
+}
+
+#[test]
+fn more_dirty_reads_than_are_kept_prove_no_level() {
+    let dirty_reads = (1..=6).flat_map(|one| (1..=7).map(move |other| (one, other)));
+    let dirty_reads = dirty_reads.filter(|(one, other)| one != other);
+    let reads = Vec::from_iter(dirty_reads.map(|(one, other)| format!("rx{one}{other}")));
+    let history = format!("wx1 wx2 wx3 wx4 wx5 wx6 wx7 fail | {} | rx9", reads.join(" | "));
+
+    let judged = survey(Lists, &parse(&history), "PL-1", "").judgement;
+    assert_eq!((judged.holds, judged.strongest), (None, Vec::new()));
+    assert_eq!(survey(Lists, &parse(&history), "PL-2", "").unexamined, None);
 }

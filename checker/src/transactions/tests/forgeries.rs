@@ -197,6 +197,7 @@ fn a_level_allows_a_cycle_that_only_resembles_its_own() {
         ("causal", "wwx12 wrz1 rwy1", "wx1 wy1; wx2 wz1; rz1 ry; rx12"),
         ("monotonic-writes", "wrx1 wrz1 rwy1", "wx1 wy1; rx1 wz1; rz1 ry"),
         ("writes-follow-reads", "wwx12 rwy1", "wx1 wy1; wx2 ry; rx12"),
+        ("PL-3U", "wrx1 rwy1 wry1 rwx1", "wx1 rz; rx1 ry; wy1 rz; ry1 rx"),
         ("read-your-writes", "wrx1 rwy1", "wx1 wy1; rx1 ry"),
         ("monotonic-reads", "process rwx1", "wx1 | rx"),
     ] {

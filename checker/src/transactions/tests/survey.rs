@@ -167,7 +167,10 @@ fn a_union_of_random_histories_lists_the_anomalies_of_both() {
 
             let has_both = names(&both).is_superset(&expected);
             let found = [&earlier, &later, &both].map(listed);
-            assert!(has_both || both.unexamined.is_some(), "{keys:?} {seed} {level}: {found:?}");
+            assert!(
+                has_both || both.omits_variants || both.unexamined.is_some(),
+                "{keys:?} {seed} {level}: {found:?}"
+            );
             unions += u32::from(both.unexamined.is_none());
             previous[at] = history;
         }
@@ -213,6 +216,12 @@ fn a_later_anomaly_on_the_same_keys_leaves_the_earlier_one() {
 }
 
 #[test]
+fn a_finding_without_a_cycle_has_the_keys_that_its_transactions_share() {
+    let found = survey(Keys::Registers, &parse("rx wx1 wy1 wz1; ry wx2"), "PL-SI", "").violations;
+    assert_eq!(found[0].keys, [b'x', b'y'].map(|it| Value::Int(key(it) as i64)).into());
+}
+
+#[test]
 fn the_earliest_instance_is_listed() {
     for (text, line) in [
         ("wx1 wy1; rx1 wz1; rz1 ry | wu1 wv1; ru1 rv", 6),
@@ -252,5 +261,22 @@ fn waived_anomalies_are_not_listed_behind_others() {
         let listed = |waived| listed(&survey(keys, &history, STRICT, waived));
         assert_eq!(listed("lost-update"), "G-single-item-process G1c");
         assert_eq!(listed("lost-update G-single-process"), "G1c");
+    }
+}
+
+#[test]
+fn only_related_cycles_on_the_same_keys_are_variants() {
+    for (text, expected, omits) in [
+        ("wx1 wy1; rx1 ry | rx", "G-single-item", true),
+        ("wx1 wy1 | rx | -; rx1 ry", "(G-single-item-process) G-single-item", false),
+        ("wx1 wy1; rx1 ry | rx | wz1 | rz", "G-single-item G-single-item-process", false),
+        ("wx1 wy1; rx1 ry | rx1 wy2; ry1 wx2", "G-single-item G2-item", false),
+    ] {
+        let found = survey(Keys::Lists, &parse(text), STRICT, "");
+        let names = found.violations.iter().map(|it| match it.variant_of {
+            Some(_) => format!("({})", it.finding.name),
+            None => it.finding.name.clone(),
+        });
+        assert_eq!((&*Vec::from_iter(names).join(" "), found.omits_variants), (expected, omits));
     }
 }
