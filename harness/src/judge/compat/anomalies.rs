@@ -235,7 +235,7 @@ mod tests {
         assert_eq!(anomalies(SetFull, &set), ["duplicate", "unexpected-element", "lost-element"]);
         assert_eq!(anomalies(GSet, &set), ["unexpected-element", "lost-element"]);
         let queue = [put("enqueue", 1), ("drain", Null, list(&[7]))];
-        assert_eq!(anomalies(TotalQueue, &queue), ["unexpected-element", "lost-element"]);
+        assert_eq!(anomalies(TotalQueue, &queue), ["lost-element", "unexpected-element"]);
         let bank = [read(&[5, 5]), read(&[-1, 5, 1])];
         assert_eq!(anomalies(Bank, &bank), ["wrong-total", "wrong-balance", "unexpected-account"]);
 
@@ -256,7 +256,8 @@ mod tests {
             let steps = [put("append", 1), put("append", 2), watch(changes)];
             assert_eq!(anomalies(Watch, &steps), [name]);
         }
-        assert_eq!(anomalies(Watch, &[watch(&[[1, 1]]), watch(&[[1, 2]])]), ["divergence"]);
+        let diverged = [put("append", 1), watch(&[[1, 1]]), watch(&[[1, 2]])];
+        assert_eq!(anomalies(Watch, &diverged), ["divergence"]);
 
         let send = |message| ("send", Int(message), Int(0));
         assert_eq!(anomalies(Kafka, &[send(1), send(2)]), ["inconsistent-offsets"]);

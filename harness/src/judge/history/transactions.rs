@@ -6,7 +6,7 @@ use std::sync::Arc;
 use checker::history::{Event, EventKind};
 use checker::transactions::{
     Assessment, Finding, InitialState, Isolation, Judgement, Level, Order, PlainEvents,
-    Requirement, TransactionError, Transactions, verify,
+    Requirement, TransactionError, Transactions, Violation, verify,
 };
 use checker::value::Value;
 use results::evidence::{Call, Evidence};
@@ -16,6 +16,8 @@ use results::{Check, CheckVerdict, HarnessFailure};
 use super::events::{self, EventSink};
 use super::findings::Extent;
 use super::tally::Origin;
+use crate::judge::finding::{self, Examined, Findings};
+use crate::judge::signature::Signature;
 use crate::judge::watch::{Ended, Watch};
 use crate::judge::{HistoryJudged, Init, JudgeError};
 
@@ -123,14 +125,18 @@ pub fn judge(
     });
     let initial = initial.map_err(|problem| events::refused(source, &problem))?;
     requirement.wants_witness = verify;
+    requirement.wants_each_kind = true;
     let assessed = transactions.assess(requirement, &initial, &should_stop);
     let mut assessed = assessed.map_err(|error| events::refused(source, &error))?;
     if tally.lacks_invocations {
         assessed.iter_mut().for_each(discount_real_time);
     }
 
-    let check =
-        |one: &Assessment| with_waived(check(&one.judgement, extent, watch.ended()), &one.waived);
+    let check = |one: &Assessment| {
+        let otherwise =
+            || with_waived(without_findings(&one.judgement, extent, watch.ended()), &one.waived);
+        findings(one, extent).into_check().unwrap_or_else(otherwise)
+    };
     let mut checks: Vec<Check> = assessed.iter().map(check).collect();
     checks.extend(Check::not_covered(&limits(&assessed, requirement, &initial)));
 
@@ -153,9 +159,15 @@ pub fn judge(
 /// Discards conclusions that depend on real-time order, for a history without invocations. Such
 /// histories are often hand-written, with completions in any order, so their order can neither
 /// violate an isolation level nor prove one.
-fn discount_real_time(Assessment { judgement, no_order_under, .. }: &mut Assessment) {
-    let needs_time =
-        |it: &Finding| it.name.ends_with("-realtime") || *no_order_under == Some(Order::RealTime);
+fn discount_real_time(assessment: &mut Assessment) {
+    let Assessment { judgement, no_order_under, violations, unexamined, .. } = assessment;
+    let needs_time = |it: &Finding| match &*it.name {
+        "no-order" => *no_order_under == Some(Order::RealTime),
+        name => name.ends_with("-realtime"),
+    };
+    if violations.extract_if(.., |it| needs_time(&it.finding)).count() > 0 {
+        *unexamined = Some("the history has no invocations".to_owned());
+    }
     if let Some(finding) = judgement.findings.iter().find(|it| needs_time(it)) {
         judgement.doubt = Some(format!(
             "the history has no invocations; if its lines are in the order of completion, it has {}: \
@@ -164,6 +176,7 @@ fn discount_real_time(Assessment { judgement, no_order_under, .. }: &mut Assessm
         ));
     }
     judgement.findings.retain(|it| !needs_time(it));
+
     let holds = |level: &Isolation| {
         !level.implies(Level::StrongReadUncommitted.into())
             && judgement.strongest.iter().any(|it| it.implies(*level))
@@ -209,27 +222,67 @@ fn names(judgement: &Judgement<Isolation>) -> Vec<&'static str> {
     judgement.strongest.iter().map(|level| level.name()).collect()
 }
 
-fn check(judgement: &Judgement<Isolation>, extent: Extent, ended: Option<Ended>) -> Check {
-    let name = judgement.level.name();
-    let unknown = |reason: String| Check::new(name, CheckVerdict::Unknown, reason);
+fn findings(assessment: &Assessment, extent: Extent) -> Findings {
+    let examined = match (extent, &assessment.unexamined) {
+        (Extent::UpTo { line }, _) => {
+            Examined::Partial { rest: format!("the history after line {line}") }
+        }
+        (_, Some(why)) => Examined::Partial { rest: format!("further anomalies ({why})") },
+        _ if assessment.omits_variants => {
+            Examined::UpTo { unexamined: 0, rest: "related cycles on the same keys".to_owned() }
+        }
+        _ => Examined::EachKind,
+    };
+
+    let mut all = Vec::from_iter(assessment.violations.iter().map(|it| finding_of(it, assessment)));
+    if let Some(first) = all.first_mut() {
+        // Scripts may expect the list even if it is empty.
+        first.check.add_evidence(|it| it.others = Some(Vec::new()));
+    }
+    Findings { all, examined }
+}
+
+fn finding_of(violation: &Violation, assessment: &Assessment) -> finding::Finding {
+    let Assessment { judgement, violations, waived, .. } = assessment;
+    let (level, Finding { name, words, .. }) = (judgement.level.name(), &violation.finding);
     let holds = match &names(judgement)[..] {
         [] if judgement.doubt.is_some() => "whether a weaker level holds is unknown".to_owned(),
         [] => "not even read-uncommitted holds".to_owned(),
         levels => format!("{} still holds", levels.join(" and ")),
     };
-    if let Some(first) = judgement.findings.first() {
-        let others = judgement.findings.len() - 1;
-        let others = match others {
-            0 => String::new(),
-            1 => " (and another anomaly)".to_owned(),
-            others => format!(" (and {others} other anomalies)"),
-        };
-        let reason = format!("{}{others}: {}; {holds}", first.name, first.words.join("; "));
-        let mut evidence = shown(judgement);
-        // The headline omits the explanation, which is already in the reason.
-        evidence.headline = Some(format!("Anomaly {}: the history violates {name}.", first.name));
-        return Check::new(name, CheckVerdict::Violation, reason).with_evidence(evidence.into());
+
+    // Known failures quote reasons, so the count stays with the most severe of several decisive
+    // anomalies, whichever is the earliest.
+    let has_count = matches!(&judgement.findings[..], [worst, _, ..] if worst.name == *name);
+    let others = match violations.len() - 1 {
+        _ if !has_count => String::new(),
+        1 => " (and another anomaly)".to_owned(),
+        others => format!(" (and {others} other anomalies)"),
+    };
+    let reason = format!("{name}{others}: {}; {holds}", words.join("; "));
+
+    let mut evidence = evidence_of(&violation.finding);
+    evidence.holds = Some(names(judgement).into_iter().map(str::to_owned).collect());
+    // The headline omits the explanation, which is already in the reason.
+    evidence.headline = Some(format!("Anomaly {name}: the history violates {level}."));
+
+    let found = finding::Finding::of_anomaly(level, reason, evidence);
+    finding::Finding {
+        keys: violation.keys.iter().map(Value::to_string).collect(),
+        aliases: violation.variant_of.iter().map(|it| Signature::new(level, it)).collect(),
+        onset_line: Some(violation.line),
+        check: with_waived(found.check, waived),
+        ..found
     }
+}
+
+fn without_findings(
+    judgement: &Judgement<Isolation>,
+    extent: Extent,
+    ended: Option<Ended>,
+) -> Check {
+    let name = judgement.level.name();
+    let unknown = |reason: String| Check::new(name, CheckVerdict::Unknown, reason);
     if let Some(ended) = ended {
         let place = match extent {
             Extent::Whole => "while the history was judged".to_owned(),
@@ -276,23 +329,14 @@ fn evidence_of(finding: &Finding) -> Evidence {
     evidence
 }
 
-/// The evidence of the first finding, with the other findings nested under `others`.
-fn shown(judgement: &Judgement<Isolation>) -> Evidence {
-    let mut findings = judgement.findings.iter().map(evidence_of);
-    let mut first = findings.next().unwrap_or_default();
-    first.others = Some(findings.collect());
-    first.holds = Some(names(judgement).into_iter().map(str::to_owned).collect());
-    first
-}
-
 /// Rechecks each cycle against the micro-operations of its transactions, and executes each witness.
 fn verified(assessed: &[Assessment]) -> Result<Check, HarnessFailure> {
     let failure =
         |reason| HarnessFailure { during: "verifying the checker's answer".to_owned(), reason };
 
     let mut confirmed = BTreeSet::new();
-    for Assessment { judgement, waived, witness, .. } in assessed {
-        let findings = judgement.findings.iter().chain(waived);
+    for Assessment { judgement, violations, waived, witness, .. } in assessed {
+        let findings = violations.iter().map(|it| &it.finding).chain(waived);
         for cycle in findings.filter(|finding| !finding.reasons.is_empty()) {
             verify::check_violation(cycle, judgement.level).map_err(failure)?;
             confirmed.insert(

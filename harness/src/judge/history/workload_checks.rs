@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use checker::history::{Event, HistoryError, Operation};
-use checker::workload_checkers::{CheckOutcome, CheckerKind, Opening, WorkloadChecker};
+use checker::workload_checkers::{
+    Anomaly, CheckOutcome, CheckerKind, Conclusion, Opening, WorkloadChecker,
+};
 use results::evidence::Evidence;
 use results::history::{HistoryReader, HistorySource};
 use results::{Check, CheckVerdict};
@@ -13,7 +15,8 @@ use super::findings::{self, Extent};
 use super::quiescence::QuiescentReads;
 use super::tally::Origin;
 use crate::judge::compat::released_name;
-use crate::judge::signature::anomaly;
+use crate::judge::finding::{Examined, Finding, Findings};
+use crate::judge::signature::Signature;
 use crate::judge::watch::{Ended, Watch};
 use crate::judge::{HistoryJudged, Init, JudgeError};
 
@@ -55,49 +58,72 @@ pub fn judge(
         Origin::Run { is_settled: false, .. } => false,
         _ => quiescent_reads.contains(read),
     };
-    let conclusion = asking.conclude(&has_settled);
+    let mut conclusion = asking.conclude(&has_settled);
 
-    let check = match (conclusion.answer, extent) {
-        (CheckOutcome::Violated { .. }, _) if !is_settled && question.needs_complete_history() => {
-            let why = "data is missing, but the run ended before convergence was due, or the \
-                       machine was too busy to tell";
-            check(CheckVerdict::Unknown, why.to_owned())
-        }
-        (CheckOutcome::Violated { why, operations }, _)
-            if !is_cut || !question.needs_complete_history() =>
-        {
-            let mut names = conclusion.anomalies.into_iter();
-            let mut violation = |why, operations: &[Operation]| {
-                let mut evidence = Evidence::of_operations(operations);
-                evidence.anomaly = names.next().flatten().map(|it| released_name(it).to_owned());
-                check(CheckVerdict::Violation, why).with_evidence(evidence.into())
-            };
-            let mut first = violation(why, &operations);
-            for other in conclusion.others {
-                if let CheckOutcome::Violated { why, operations } = other {
-                    anomaly::add(&mut first, [violation(why, &operations)]);
-                }
+    // The operations that are missing could refute a loss, but no other anomaly.
+    let is_open = question.needs_complete_history() && (is_cut || !is_settled);
+    if is_open && conclusion.violations.extract_if(.., |it| it.name == "lost-element").count() > 0 {
+        let why = match is_settled {
+            true => "the file is truncated and may have contained it",
+            false => {
+                "the run ended before convergence was due, or the machine was too busy to tell"
             }
-            first
-        }
+        };
+        conclusion.doubt = Some(format!("data is missing, but {why}"));
+    }
+
+    let violated = findings_of(question, &conclusion, extent).into_check();
+    let check = match (violated, conclusion.answer, extent) {
+        (Some(violated), ..) => violated,
         _ if tally.invoked == 0 && tally.skipped > 0 => findings::of_other_processes(tally.skipped),
         // The unread events could change the result.
-        (_, Extent::UpTo { line }) => {
+        (.., Extent::UpTo { line }) => {
             let ended = watch.ended().unwrap_or(Ended::Time);
             ended.explain(check(CheckVerdict::Unknown, format!("after line {line}")))
         }
-        (CheckOutcome::Violated { .. }, _) => {
-            let why = "data is missing, but the file is truncated and may have contained it";
-            check(CheckVerdict::Unknown, why.to_owned())
-        }
-        (CheckOutcome::Unknown(why), _) => check(CheckVerdict::Unknown, why),
-        (CheckOutcome::Holds(what), _) => check(CheckVerdict::Valid, what),
+        (_, CheckOutcome::Holds(what), _) => check(CheckVerdict::Valid, what),
+        _ => check(CheckVerdict::Unknown, conclusion.doubt.unwrap_or_default()),
     };
 
     let mut stats = tally.stats();
     stats.insert("model".to_owned(), question.name().into());
     let checks = [check].into_iter().chain(Check::not_covered(&conclusion.not_covered)).collect();
     Ok(HistoryJudged { checks, failures: Vec::new(), tally, extent, stats })
+}
+
+fn findings_of(kind: CheckerKind, conclusion: &Conclusion, extent: Extent) -> Findings {
+    let examined = match (extent, &conclusion.doubt) {
+        (Extent::UpTo { line }, _) => {
+            Examined::Partial { rest: format!("the history after line {line}") }
+        }
+        (_, Some(why)) => Examined::Partial { rest: format!("further anomalies ({why})") },
+        _ if conclusion.has_diverged => {
+            Examined::UpTo { unexamined: 0, rest: "the rest of each diverged log".to_owned() }
+        }
+        // Each key was examined to its end, but lists only the first anomaly of each kind.
+        _ => Examined::EachKey { unexamined: 0 },
+    };
+    Findings {
+        all: conclusion.violations.iter().map(|it| finding_of(kind, it)).collect(),
+        examined,
+    }
+}
+
+fn finding_of(kind: CheckerKind, anomaly: &Anomaly) -> Finding {
+    let name = released_name(anomaly.name);
+    let refinement = if name == anomaly.name { anomaly.refinement } else { Some(anomaly.name) };
+    let mut evidence = Evidence::of_operations(&anomaly.operations);
+    evidence.anomaly = (!name.is_empty()).then(|| name.to_owned());
+    evidence.circumstance = refinement.map(str::to_owned);
+
+    let mut finding = Finding::of_anomaly(kind.name(), &anomaly.why, evidence);
+    finding.keys = anomaly.key.iter().map(ToString::to_string).collect();
+    finding.onset_line = anomaly.onset().map(|it| it.line);
+    // Earlier versions did not name the anomalies of these checkers.
+    if matches!(kind, CheckerKind::LongFork | CheckerKind::CausalReverse | CheckerKind::PnCounter) {
+        finding.aliases.push(Signature::new(kind.name(), ""));
+    }
+    finding
 }
 
 /// The opening balances that `--init` gives.
