@@ -146,7 +146,10 @@ mod tests {
         let findings = |(time, node): (u64, &str)| {
             let heal = FaultEvent::new(0, time, FaultOp::Heal, "process-kill");
             let faults = [FaultEvent { targets: vec![node.into()], ..heal }];
-            read_samples_under(&path, &faults).unwrap().findings().len()
+            read_samples_under(&path, &faults)
+                .unwrap()
+                .violations(checker::invariants::Invariant::Monotonicity)
+                .len()
         };
         assert_eq!([(5, "n1"), (4, "n1"), (3, "n1"), (5, "n2")].map(findings), [0, 0, 1, 1]);
     }

@@ -10,6 +10,7 @@
 
 mod casper_ffg;
 mod event;
+mod found;
 mod hotstuff;
 mod nakamoto;
 mod paxos;
@@ -25,8 +26,10 @@ mod trigger;
 mod zab;
 
 pub use event::{Event, EventKind, Malformed};
+use found::Found;
+pub use found::Violation;
 pub use nakamoto::Confirmation;
-pub use property::{Property, Violation};
+pub use property::Property;
 pub use shared::SHARED;
 pub use traces::{EVENTS_MAX, Setting, Traces};
 pub use trigger::{Moment, When};

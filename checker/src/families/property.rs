@@ -1,8 +1,9 @@
-//! A family's safety property, and the mapping of its result to an [`Outcome`].
+//! A family's safety property, and the mapping of its result to a [`Judgement`].
 
-use super::event::{Event, Malformed};
+use super::event::Malformed;
+use super::found::{Found, Violation};
 use super::traces::Traces;
-use crate::invariants::{Focus, Outcome};
+use crate::invariants::{self, Extent, Focus, Judgement, Outcome};
 
 /// A safety property over traces.
 #[derive(Debug)]
@@ -16,32 +17,20 @@ pub struct Property {
     pub violated: &'static str,
     /// The events that the check requires. Rare events, which a run may lack, are not listed.
     pub needs: &'static [&'static str],
-    pub(super) find: for<'a> fn(&'a Traces) -> Result<Option<Violation<'a>>, Malformed>,
-}
-
-/// The first violation of a [`Property`].
-#[derive(Debug)]
-#[non_exhaustive]
-pub struct Violation<'a> {
-    /// A description, as a clause with nodes, slots and values.
-    pub why: String,
-    /// The events that prove it. The report also shows other events with the first event's `slot`,
-    /// or with its `term` if it has no slot (see [`Traces::story`]).
-    pub events: Vec<&'a Event>,
-}
-
-impl<'a> Violation<'a> {
-    pub(super) fn new(why: String, events: impl IntoIterator<Item = &'a Event>) -> Violation<'a> {
-        Violation { why, events: events.into_iter().collect() }
-    }
+    pub(super) find: for<'a> fn(&'a Traces, &mut Found<'a>) -> Result<(), Malformed>,
 }
 
 impl Property {
-    /// Judges the traces. A violation is reported even if the traces have gaps.
+    /// The outcome of [`Property::examine`].
     pub fn judge(&self, traces: &Traces) -> Outcome {
+        self.examine(traces).outcome
+    }
+
+    /// Judges the traces. Violations are reported even if the traces have gaps.
+    pub fn examine(&self, traces: &Traces) -> Judgement {
         let supply = &traces.setting().supply;
         if let Some(event) = self.needs.iter().find(|event| !supply.has(event)) {
-            return Outcome::Skipped { why: format!("the traces do not supply `{event}`") };
+            return Judgement::skipped(&format!("the traces do not supply `{event}`"));
         }
 
         let mut gaps = traces.gaps().to_vec();
@@ -49,23 +38,30 @@ impl Property {
         // If no node traces a required event, such as a vote, an apparent violation may be due to
         // missing instrumentation, and is reported as unknown.
         let lacks_votes = self.needs.iter().any(|event| *event != "decide" && !traces.has(event));
-        match (self.find)(traces) {
-            Ok(Some(Violation { why, .. })) if lacks_votes => {
-                gaps.insert(0, format!("no node traces `{}`, but {why}", missing.unwrap_or(&"")));
+        let mut found = Found::default();
+        let malformed = (self.find)(traces, &mut found).err();
+        let mut violations = Vec::from_iter(found.0.into_iter().map(|it| cite(it, traces)));
+
+        // A violation can explain an event that makes no sense, but not a missing one.
+        let extent = match &malformed {
+            _ if !gaps.is_empty() || lacks_votes => Extent::Partial,
+            Some(_) if violations.is_empty() => Extent::Partial,
+            Some(_) => Extent::UpToDivergence,
+            None => Extent::Whole,
+        };
+
+        match (violations.first(), malformed) {
+            (Some(first), _) if lacks_votes => {
+                let (event, why) = (missing.unwrap_or(&""), &first.why);
+                gaps.insert(0, format!("no node traces `{event}`, but {why}"));
+                violations.clear();
             }
-            Ok(Some(Violation { why, events })) => {
-                let focus = events.first().map_or(Focus::default(), |first| Focus {
-                    idx: first.number("slot").ok(),
-                    term: Some(first.head.term),
-                });
-                let events = events.into_iter().map(|event| traces.witness(event)).collect();
-                return Outcome::Violation { why, events, focus };
-            }
-            Ok(None) => {}
-            Err(Malformed(problem)) => gaps.insert(0, problem),
+            (Some(first), _) => return Judgement { outcome: first.outcome(), violations, extent },
+            (None, Some(Malformed(problem))) => gaps.insert(0, problem),
+            (None, None) => {}
         }
 
-        match missing {
+        let outcome = match missing {
             _ if !gaps.is_empty() => Outcome::Unknown { gaps },
             None => match self.needs.iter().find(|event| is_only_byzantine(traces, event)) {
                 None => Outcome::Valid,
@@ -87,8 +83,21 @@ impl Property {
                     Outcome::Unknown { gaps: vec![gap] }
                 }
             },
-        }
+        };
+        Judgement { outcome, violations, extent }
     }
+}
+
+fn cite(
+    Violation { why, events, anomaly }: Violation<'_>,
+    traces: &Traces,
+) -> invariants::Violation {
+    let focus = events.first().map_or(Focus::default(), |first| Focus {
+        idx: first.number("slot").ok(),
+        term: Some(first.head.term),
+    });
+    let events = events.into_iter().map(|event| traces.witness(event)).collect();
+    invariants::Violation::new(why, events, focus).of(anomaly)
 }
 
 /// Whether only Byzantine nodes traced this event. `propose` is exempt, because all proposals may

@@ -160,6 +160,11 @@ impl Cluster {
         }
     }
 
+    /// Whether the node's commit index exceeds its log and its snapshot.
+    pub fn commits_beyond_log(&self, node: NodeIndex) -> bool {
+        self.log(node).is_some_and(|log| self.nodes[node].commit > log.last())
+    }
+
     /// The state line which shows that the node left the entry's term without it.
     pub fn moves_on_without(&self, node: NodeIndex, entry: Position) -> Option<TermStart> {
         let is_exempt = self.replaced.contains_key(&node) || self.has_several_leaders;
@@ -310,7 +315,7 @@ impl Cluster {
             if let Some(log) = &mut state.log
                 && !log.forget_below(floor, &self.table)
             {
-                self.contradictions.add(format!(
+                self.contradictions.add_limit(format!(
                     "{}: its log ends at {}, below the entries that are kept in memory",
                     self.names.name(node),
                     log.last()

@@ -25,22 +25,25 @@ use std::collections::BTreeMap;
 use protocol::NodeId;
 use protocol::trace::TraceKind;
 
+use super::anomaly::{self, Anomaly};
 use super::cluster::{Cluster, Emitted};
 use super::configuration::{Configuration, describe_set};
 use super::coverage::{Clause, Coverage};
-use super::finding::{Focus, Invariant, Outcome, Violations, Witness, list};
+use super::finding::{Focus, Invariant, Witness, list};
 use super::gaps::{Gaps, describe_place};
+use super::judgement::Judgement;
 use super::place::{NodeIndex, Place};
 use super::rule::{AllTraces, ObservedFact, Rule, Traced};
+use super::violation::{Violation, Violations};
 
 #[derive(Debug, Default)]
 pub(super) struct CommitSafety {
     violations: Violations,
     holders: holders::Holders,
     faults: Gaps,
-    /// For partial traces: each term's highest commit that appears to break the rule. It is not a
+    /// For partial traces: each term's highest commit that appears to break a rule. It is not a
     /// violation if the leader inherited that commit index from an earlier term.
-    suspects: BTreeMap<u64, (u64, Place, Outcome)>,
+    suspects: BTreeMap<(u64, Anomaly), (u64, Place, Violation)>,
     /// Whether some commit had a `match`, in a known configuration.
     has_counted: bool,
 }
@@ -77,19 +80,21 @@ impl Rule for CommitSafety {
 
         let entry = cluster.log(node).and_then(|log| cluster.table.get(log.at(commit.idx)?));
         let entry = (commit.idx, entry.map(|entry| entry.term));
-        if cluster.supply.from_states && entry.1 == Some(term) {
-            self.holders.push(place, term, commit.idx, cluster);
-        }
-
         let in_force = cluster.in_force(node, commit.idx);
         self.has_counted |= in_force.is_some() && !commit.matched.is_empty();
         let check = |entry| rule_violation(node, term, entry, &commit.matched, in_force, cluster);
         let own = state.leading.and_then(|it| it.first_idx).filter(|first| *first > commit.idx);
         let own = own.filter(|first| cluster.log(node).is_some_and(|log| *first <= log.last()));
         let is_on_its_way = own.is_some_and(|first| check((first, Some(term))).is_none());
-        let Some(why) = check(entry).filter(|_| !is_on_its_way) else { return };
+        let Some((anomaly, why)) = check(entry).filter(|_| !is_on_its_way) else {
+            // The leader's own count is in order, but the voters' lines may still refute it.
+            if cluster.supply.from_states && entry.1 == Some(term) {
+                self.holders.push(place, term, commit.idx, cluster);
+            }
+            return;
+        };
 
-        self.violations.offer(commit.idx, place, || {
+        self.violations.offer(anomaly, commit.idx, place, || {
             let matched: Vec<String> =
                 commit.matched.iter().map(|(voter, idx)| format!("{voter} {idx}")).collect();
             let matched = if matched.is_empty() {
@@ -100,7 +105,7 @@ impl Rule for CommitSafety {
             let what = format!("commits index {}{matched}", commit.idx);
             let events = vec![Witness::new(&cluster.names, place, Some(term), what)];
             let focus = Focus::idx(commit.idx).and_term(term);
-            Outcome::Violation { why, events, focus }
+            Violation::new(why, events, focus)
         });
     }
 
@@ -119,34 +124,34 @@ impl Rule for CommitSafety {
             |entry| rule_violation(place.node(), term, entry, &fact.matched, voters, cluster);
         // A later entry on a quorum may be of the leader's term, and then commits this one.
         let may_be_covered = voters.is_some() && check((idx.saturating_add(1), None)).is_none();
-        let Some(why) = check(entry).filter(|_| !may_be_covered) else { return };
+        let Some((anomaly, why)) = check(entry).filter(|_| !may_be_covered) else { return };
         let violation = || observed.violation(why);
         if fact.entry_term == Some(term) {
-            self.violations.offer(idx, place, violation);
-        } else if self.suspects.get(&term).is_none_or(|known| known.0 < idx) {
-            self.suspects.insert(term, (idx, place, violation()));
+            self.violations.offer(anomaly, idx, place, violation);
+        } else if self.suspects.get(&(term, anomaly)).is_none_or(|known| known.0 < idx) {
+            self.suspects.insert((term, anomaly), (idx, place, violation()));
         }
     }
 
-    fn finish_facts(&mut self, all: AllTraces<'_>, _: &mut Coverage) -> Outcome {
-        for (term, (idx, place, violation)) in std::mem::take(&mut self.suspects) {
+    fn finish_facts(&mut self, all: AllTraces<'_>, _: &mut Coverage) -> Judgement {
+        for ((term, anomaly), (idx, place, violation)) in std::mem::take(&mut self.suspects) {
             let earlier = all.cluster.facts.committed_before(term);
             // Report the violation only if there are no gaps: a gap may hide a commit of an earlier
             // term, from which the leader inherited this index.
             if all.gaps.count() == 0 && earlier.is_none_or(|it| it.highest.idx < idx) {
-                self.violations.offer(idx, place, || violation);
+                self.violations.offer(anomaly, idx, place, || violation);
             }
         }
         self.finish(all)
     }
 
-    fn finish(&mut self, all: AllTraces<'_>) -> Outcome {
+    fn finish(&mut self, all: AllTraces<'_>) -> Judgement {
         let AllTraces { cluster, gaps, .. } = all;
         self.holders.judge(cluster, &mut self.violations);
 
         let mut gaps = gaps.clone();
         gaps.extend(&self.faults);
-        self.violations.outcome(&gaps)
+        Judgement::of([&self.violations], gaps)
     }
 
     fn unchecked(&self) -> Vec<Clause> {
@@ -162,7 +167,7 @@ fn rule_violation(
     matched: &BTreeMap<NodeId, u64>,
     configuration: Option<Configuration>,
     cluster: &Cluster,
-) -> Option<String> {
+) -> Option<(Anomaly, String)> {
     let leader = cluster.names.name(node);
     let mut holders =
         cluster.set(matched.iter().filter(|(_, at)| **at >= idx).map(|(voter, _)| voter));
@@ -173,20 +178,22 @@ fn rule_violation(
     if let Some(configuration) = counted
         && !cluster.can_commit(configuration, holders)
     {
-        return Some(format!(
+        let why = format!(
             "{leader}, leader of term {term}, commits index {idx} with {}, which is not a quorum \
              of {}",
             describe_set(holders, &cluster.names),
             configuration.describe(&cluster.names)
-        ));
+        );
+        return Some((anomaly::TOO_FEW_COUNTED, why));
     }
     let entry_term = entry_term?;
     let is_everywhere = counted.is_none_or(|configuration| configuration.includes_all(holders));
     (entry_term != term && !is_everywhere).then(|| {
-        format!(
+        let why = format!(
             "commit of an older term's entry: {leader}, leader of term {term}, commits index \
              {idx}, an entry of term {entry_term}, by counting replicas"
-        )
+        );
+        (anomaly::OLDER_TERM, why)
     })
 }
 

@@ -35,17 +35,20 @@ use protocol::NodeId;
 use protocol::trace::{Commit, TraceEvent, TraceKind};
 use rustc_hash::FxHashMap;
 
+use super::anomaly;
 use super::cluster::{Cluster, Emitted};
 use super::coverage::Coverage;
 use super::entry_table::EntryRef;
-use super::finding::{Focus, Outcome, Violations, Witness};
+use super::finding::{Focus, Witness};
 use super::gaps::{Gaps, describe_place};
+use super::judgement::Judgement;
 use super::leader_completeness::{LeaderCompleteness, Lost};
 use super::leader_order::rank;
 use super::node_log::NodeLog;
 use super::place::{NodeIndex, Place};
 use super::rule::ObservedFact;
 use super::stream::Streams;
+use super::violation::{Violation, Violations};
 
 /// Maximum number of (term, leader, follower) records.
 const PAIRS_MAX: usize = 1 << 16;
@@ -105,8 +108,8 @@ impl DurableBeforeSent {
         self.messages.invalidate(node, incarnation);
     }
 
-    pub fn finish_facts(&self, gaps: &Gaps) -> Outcome {
-        self.messages.violations.outcome(gaps)
+    pub fn finish_facts(&self, gaps: &Gaps) -> Judgement {
+        Judgement::of([&self.messages.violations], gaps.clone())
     }
 
     /// Checks an event against the state of `cluster` before it.
@@ -147,14 +150,14 @@ impl DurableBeforeSent {
                 }
 
                 // A mismatched candidate may be a tracing fault; `finish` decides.
-                let votes = match durable {
+                let (anomaly, votes) = match durable {
                     Some(_) => {
                         self.mismatched_count += 1;
-                        &mut self.mismatched_votes
+                        (anomaly::OTHER_VOTE_DURABLE, &mut self.mismatched_votes)
                     }
-                    None => &mut self.votes,
+                    None => (anomaly::VOTE_VOLATILE, &mut self.votes),
                 };
-                votes.offer(term, place, || {
+                votes.offer(anomaly, term, place, || {
                     let why = volatile_vote(
                         &event.head.node,
                         term,
@@ -163,7 +166,7 @@ impl DurableBeforeSent {
                     );
                     let what = format!("grants its vote of term {term} to {}", vote.cand);
                     let events = vec![Witness::new(&cluster.names, place, Some(term), what)];
-                    Outcome::Violation { why, events, focus: Focus::term(term) }
+                    Violation::new(why, events, Focus::term(term))
                 });
             }
 
@@ -223,7 +226,7 @@ impl DurableBeforeSent {
             return;
         }
         let (place, term) = (Place::new(node, &event.head), event.head.term);
-        self.entries.offer(idx, place, || {
+        self.entries.offer(anomaly::LEADER_ENTRY, idx, place, || {
             let why = format!(
                 "{}, leader of term {term}, counts itself for index {idx}, though its log is \
                  durable only up to {durable}",
@@ -231,7 +234,7 @@ impl DurableBeforeSent {
             );
             let what = format!("commits index {idx}");
             let events = vec![Witness::new(&cluster.names, place, Some(term), what)];
-            Outcome::Violation { why, events, focus: Focus::idx(idx).and_term(term) }
+            Violation::new(why, events, Focus::idx(idx).and_term(term))
         });
     }
 
@@ -287,7 +290,7 @@ impl DurableBeforeSent {
 
             let violations = self.too_early.entry((term, leader)).or_default();
             let violations = violations.entry(learned).or_default();
-            violations.offer(matched, place, || {
+            violations.offer(anomaly::COUNTED_EARLY, matched, place, || {
                 let names = &cluster.names;
                 let (leader, follower) = (names.name(leader), names.name(follower));
                 let why = format!(
@@ -302,7 +305,7 @@ impl DurableBeforeSent {
                     Witness::new(names, claimed, Some(term), what)
                 }));
                 let focus = Focus::idx(matched).and_term(term);
-                Outcome::Violation { why, events, focus }
+                Violation::new(why, events, focus)
             });
         }
 
@@ -362,7 +365,7 @@ impl DurableBeforeSent {
             self.gaps.add(format!("{}: it traced no `synced`", cluster.names.name(follower)));
             return;
         }
-        self.entries.offer(entry.idx, place, || {
+        self.entries.offer(anomaly::NEVER_PERSISTED, entry.idx, place, || {
             let names = &cluster.names;
             let (leader, follower) = (names.name(leader), names.name(follower));
             let why = format!(
@@ -373,7 +376,7 @@ impl DurableBeforeSent {
             let what = format!("counts {follower} as matched up to {}", entry.idx);
             let mut events = vec![Witness::new(names, place, Some(term), what)];
             events.extend(later.map(|it| it.witness(names)));
-            Outcome::Violation { why, events, focus: Focus::idx(entry.idx).and_term(term) }
+            Violation::new(why, events, Focus::idx(entry.idx).and_term(term)).involving(follower)
         });
     }
 
@@ -385,14 +388,16 @@ impl DurableBeforeSent {
         streams: &Streams,
         completeness: &LeaderCompleteness,
         gaps: &Gaps,
-    ) -> Outcome {
+    ) -> Judgement {
         for (key, pair) in std::mem::take(&mut self.pairs) {
             self.never_durable(key, &pair, cluster, streams);
         }
 
         // The set of committed entries can be derived only if each term has one leader.
         for lost in completeness.lost_and_committed().filter(|_| !cluster.has_several_leaders) {
-            self.entries.offer(lost.entry.idx, lost.place, || lost_entry(lost, cluster));
+            let anomaly =
+                if lost.is_truncated { anomaly::ENTRY_TRUNCATED } else { anomaly::ENTRY_LOST };
+            self.entries.offer(anomaly, lost.entry.idx, lost.place, || lost_entry(lost, cluster));
         }
 
         let mut gaps = gaps.clone();
@@ -426,20 +431,16 @@ impl DurableBeforeSent {
         let acks =
             (cluster.emitted.synced || is_declared("synced")).then_some(&self.messages.violations);
         let entries = cluster.emitted.synced.then_some(&self.entries);
-        let violations = votes.into_iter().chain(acks).chain(entries);
-        if let Some(violation) = violations.filter_map(|list| list.first(&mut gaps)).next() {
-            return violation;
-        }
 
         if self.is_full {
-            gaps.add("too many acknowledgements to keep in memory".to_string());
+            gaps.add_limit("too many acknowledgements to keep in memory".to_string());
         }
-        gaps.into_outcome()
+        Judgement::of(votes.into_iter().chain(acks).chain(entries), gaps)
     }
 }
 
 /// A violation of rule 5.
-fn lost_entry(lost: &Lost, cluster: &Cluster) -> Outcome {
+fn lost_entry(lost: &Lost, cluster: &Cluster) -> Violation {
     let (&Lost { place, term, .. }, idx, names) = (lost, lost.entry.idx, &cluster.names);
     let (how, what) = match lost.is_truncated {
         true => ("removes it within that term".to_owned(), "removes"),
@@ -455,7 +456,7 @@ fn lost_entry(lost: &Lost, cluster: &Cluster) -> Outcome {
         lost.claim
             .map(|it| Witness::new(names, it, Some(term), format!("has committed index {idx}"))),
     );
-    Outcome::Violation { why, events, focus: Focus::idx(idx) }
+    Violation::new(why, events, Focus::idx(idx))
 }
 
 fn volatile_vote(

@@ -26,12 +26,14 @@ use protocol::NodeId;
 use protocol::trace::{TraceEvent, TraceKind};
 
 use super::NODES_MAX;
+use super::anomaly;
 use super::cluster::Cluster;
 use super::coverage::{Clause, Coverage};
-use super::finding::{Focus, Outcome, Violations, Witness};
+use super::finding::{Focus, Witness};
 use super::gaps::{Gaps, describe_place};
 use super::place::{NodeIndex, Place};
 use super::rule::ObservedFact;
+use super::violation::{Violation, Violations};
 use winners::{Need, Winners};
 
 /// The end of a log: term and index of its last entry. The greater one is more up-to-date.
@@ -121,7 +123,9 @@ impl ElectionRestriction {
             (0, 0) => self.with_zero_end.entry(node).or_default(),
             _ => &mut self.violations,
         };
-        violations.offer(term, place, || violation((&vote.cand, end), least, term, place, cluster));
+        violations.offer(anomaly::VOTE_FOR_STALE_LOG, term, place, || {
+            violation((&vote.cand, end), least, term, place, cluster)
+        });
     }
 
     /// In a partial trace, the vote itself states both log ends.
@@ -134,7 +138,7 @@ impl ElectionRestriction {
         let Some(held) = fact.last_term.zip(fact.last).filter(|held| held.0 < term) else { return };
         coverage.add(Clause::Restriction);
         if end < held {
-            self.violations.offer(term, place, || {
+            self.violations.offer(anomaly::VOTE_FOR_STALE_LOG, term, place, || {
                 observed.violation(format!(
                     "{} grants its vote of term {term} to {candidate}, whose log ends at index {} \
                      (term {}), though its own reaches index {} (term {})",
@@ -143,7 +147,7 @@ impl ElectionRestriction {
                     end.0,
                     held.1,
                     held.0
-                ))
+)).involving(candidate)
             });
         }
     }
@@ -250,17 +254,18 @@ impl ElectionRestriction {
                 false => Need::Proven,
             };
 
-            match (
-                need,
-                violation((cluster.names.name(candidate), end), held, term, place, cluster),
-            ) {
-                (Need::Proven, outcome) => self.violations.offer(term, place, || outcome),
-                (Need::Likely, Outcome::Violation { why, .. }) => {
+            let found = violation((cluster.names.name(candidate), end), held, term, place, cluster);
+            match need {
+                Need::Proven => {
+                    self.violations.offer(anomaly::VOTE_FOR_STALE_LOG, term, place, || found)
+                }
+                Need::Likely => {
+                    let why = found.why;
                     gaps.add(format!(
                         "{why}: a violation, unless another node voted without printing it"
                     ));
                 }
-                _ => {}
+                Need::No => {}
             }
         }
         if has_judged == Some(false) {
@@ -268,12 +273,14 @@ impl ElectionRestriction {
         }
     }
 
-    /// The first violation, if any.
-    pub fn first(&self, gaps: &mut Gaps) -> Option<Outcome> {
+    /// The violations that count.
+    pub fn violations(&self) -> Violations {
         let confirmed =
             self.with_zero_end.iter().filter(|(node, _)| self.reports_ends & (1 << **node) != 0);
-        let violations = [&self.violations].into_iter().chain(confirmed.map(|(_, list)| list));
-        violations.filter_map(|list| list.first(gaps)).next()
+        let mut all = Violations::default();
+        all.extend(&self.violations);
+        confirmed.for_each(|(_, list)| all.extend(list));
+        all
     }
 }
 
@@ -283,7 +290,7 @@ fn violation(
     term: u64,
     place: Place,
     cluster: &Cluster,
-) -> Outcome {
+) -> Violation {
     let voter = cluster.names.name(place.node());
     let (cand, (cand_last_term, cand_last_idx)) = candidate;
     let why = format!(
@@ -293,7 +300,7 @@ fn violation(
     );
     let what = format!("grants its vote of term {term} to {cand}");
     let events = vec![Witness::new(&cluster.names, place, Some(term), what)];
-    Outcome::Violation { why, events, focus: Focus::idx(held.1).and_term(term) }
+    Violation::new(why, events, Focus::idx(held.1).and_term(term)).involving(cand)
 }
 
 #[cfg(test)]

@@ -27,15 +27,18 @@ use protocol::NodeId;
 use protocol::trace::{HardState, Start, TraceKind};
 
 use super::RECORDS_MAX;
+use super::anomaly;
 use super::cluster::Cluster;
 use super::configuration::Configuration;
 use super::coverage::{Clause, Coverage};
-use super::finding::{Focus, Invariant, Outcome, Violations, Witness, clause, list};
+use super::finding::{Focus, Invariant, Witness, clause, list};
 use super::gaps::{Gaps, describe_place};
+use super::judgement::Judgement;
 use super::leader_order::rank;
 use super::place::{Names, NodeIndex, Place};
 use super::rule::{AllTraces, ObservedFact, Rule, Traced};
 use super::stream::Streams;
+use super::violation::{Violation, Violations};
 
 /// Maximum number of candidates kept per voter and term. Two candidates suffice to prove a double
 /// vote.
@@ -119,50 +122,41 @@ impl Rule for ElectionSafety {
         }
     }
 
-    fn finish_facts(&mut self, all: AllTraces<'_>, coverage: &mut Coverage) -> Outcome {
+    fn finish_facts(&mut self, all: AllTraces<'_>, coverage: &mut Coverage) -> Judgement {
         for (&term, rivals) in &mut self.leaders {
             rivals.retain(|_, election| !all.cluster.may_be_undone("leader", election.place, term));
         }
-        let outcome = self.finish(all);
+        let judgement = self.finish(all);
         if self.tally.has_counted {
             coverage.add(Clause::ElectionQuorum);
         }
-        outcome
+        judgement
     }
 
     fn unchecked(&self) -> Vec<Clause> {
         Vec::from_iter((!self.tally.has_counted).then_some(Clause::ElectionQuorum))
     }
 
-    fn finish(&mut self, all: AllTraces<'_>) -> Outcome {
+    fn finish(&mut self, all: AllTraces<'_>) -> Judgement {
         let AllTraces { cluster, streams, gaps } = all;
         let mut gaps = gaps.clone();
         let has_leaders = !self.leaders.is_empty();
         let has_votes = !self.votes.is_empty();
         self.remove_suspect(cluster, &mut gaps);
         let names = &cluster.names;
-        let rivals = match cluster.has_several_leaders {
-            true => self.vote_for_lower(cluster),
+        let mut found = match cluster.has_several_leaders {
+            true => Vec::from_iter(self.vote_for_lower(cluster)),
             false => self.rivals(cluster),
         };
-        if let Some(violation) = rivals {
-            return violation;
-        }
 
         self.count_votes(cluster, streams, &mut gaps);
-        if let Some(violation) = self.without_quorum.first(&mut gaps) {
-            return violation;
-        }
-        if let Some(violation) = self.vote_never_given(cluster, streams, &mut gaps) {
-            return violation;
-        }
-        if let Some(violation) = self.own_votes.violations.first(&mut gaps) {
-            return violation;
-        }
+        found.extend(self.without_quorum.firsts(&mut gaps));
+        found.extend(self.vote_never_given(cluster, streams, &mut gaps));
+        found.extend(self.own_votes.violations.firsts(&mut gaps));
 
         gaps.extend(&self.faults);
-        if !has_leaders && cluster.supply.may_be_idle {
-            return gaps.into_idle("no state line shows a leader", &cluster.supply);
+        if found.is_empty() && !has_leaders && cluster.supply.may_be_idle {
+            return Judgement::idle("no state line shows a leader", &cluster.supply, gaps);
         }
         let expects = |event| !cluster.supply.is_partial() && cluster.supply.has(event);
         if !has_leaders && expects("leader") {
@@ -172,9 +166,9 @@ impl Rule for ElectionSafety {
             gaps.add("no granted `vote` was traced, so double votes are undetectable".to_string());
         }
         if self.is_full {
-            gaps.add(format!("more than {RECORDS_MAX} terms and votes to keep in memory"));
+            gaps.add_limit(format!("more than {RECORDS_MAX} terms and votes to keep in memory"));
         }
-        gaps.into_outcome()
+        Judgement::new(found, gaps)
     }
 }
 
@@ -255,7 +249,7 @@ impl ElectionSafety {
         if granted_by.is_empty() || configuration.is_quorum(voters) {
             return;
         }
-        self.without_quorum.offer(term, place, || {
+        self.without_quorum.offer(anomaly::NO_QUORUM, term, place, || {
             let names = &cluster.names;
             let leader = names.name(place.node());
             let why = format!(
@@ -265,29 +259,39 @@ impl ElectionSafety {
             );
             let what = format!("leads term {term}, granted by {}", list(granted_by));
             let events = vec![Witness::new(names, place, Some(term), what)];
-            Outcome::Violation { why, events, focus: Focus::term(term) }
+            Violation::new(why, events, Focus::term(term))
         });
     }
 
-    /// Finds two leaders of one term, or a double vote.
-    fn rivals(&self, cluster: &Cluster) -> Option<Outcome> {
+    /// Finds the first term with two leaders, and the first double vote of each kind.
+    fn rivals(&self, cluster: &Cluster) -> Vec<Violation> {
         let names = &cluster.names;
-        // The lowest term is reported, since later violations may be its consequences. Within a
-        // term, two leaders are reported in preference to a double vote.
         let rivals = self.leaders.iter().find(|(_, rivals)| rivals.len() > 1);
-        let double = self.votes.iter().find(|(_, candidates)| is_double(candidates, cluster));
-        match (rivals, double) {
-            (Some((&term, _)), None) => Some(self.two_leaders(term, names)),
-            (Some((&term, _)), Some((&(vote_term, _), _))) if term <= vote_term => {
-                Some(self.two_leaders(term, names))
+        let mut found = Vec::from_iter(rivals.map(|(&term, _)| self.two_leaders(term, names)));
+
+        for (&(term, voter), candidates) in &self.votes {
+            if !is_double(candidates, cluster) {
+                continue;
             }
-            (_, Some((&(term, _), _))) => Some(self.two_votes(term, cluster)),
-            (None, None) => None,
+            let incarnations = BTreeSet::from_iter(candidates.values().map(|it| it.incarnation));
+            let anomaly = match incarnations.len() < candidates.len() {
+                true => anomaly::DOUBLE_VOTE,
+                false => anomaly::DOUBLE_VOTE_AT_RESTART,
+            };
+            if found.iter().all(|it| it.anomaly != anomaly) {
+                let (name, all) = (names.name(voter), list(candidates.keys()));
+                let why = format!("double vote: {name} granted its vote of term {term} to {all}");
+                let events = granted(names, term, candidates).collect();
+                found.push(Violation::new(why, events, Focus::term(term)).of(anomaly));
+            }
         }
+
+        found.sort_by_key(|it| it.focus.term);
+        found
     }
 
     /// With several leaders per term: finds a vote that follows a vote for a higher candidate.
-    fn vote_for_lower(&self, cluster: &Cluster) -> Option<Outcome> {
+    fn vote_for_lower(&self, cluster: &Cluster) -> Option<Violation> {
         let names = &cluster.names;
         for (&(term, voter), candidates) in &self.votes {
             let mut given: Vec<(Place, &NodeId)> =
@@ -303,7 +307,9 @@ impl ElectionSafety {
                 names.name(voter)
             );
             let events = granted(names, term, candidates).collect();
-            return Some(Outcome::Violation { why, events, focus: Focus::term(term) });
+            return Some(
+                Violation::new(why, events, Focus::term(term)).of(anomaly::VOTE_FOR_LOWER),
+            );
         }
         None
     }
@@ -364,7 +370,7 @@ impl ElectionSafety {
         }
     }
 
-    fn two_leaders(&self, term: u64, names: &Names) -> Outcome {
+    fn two_leaders(&self, term: u64, names: &Names) -> Violation {
         let rivals = &self.leaders[&term];
         let leader = |election: &Election| {
             let what = format!("leads term {term}{}", clause(", granted by", &election.granted_by));
@@ -380,23 +386,11 @@ impl ElectionSafety {
         let mut votes: Vec<Witness> =
             votes.flat_map(|(_, candidates)| granted(names, term, candidates)).collect();
         votes.sort();
-        events.extend(votes);
-        Outcome::Violation { why, events, focus: Focus::term(term) }
-    }
 
-    fn two_votes(&self, term: u64, cluster: &Cluster) -> Outcome {
-        let names = &cluster.names;
-        let voters = self.votes.range((term, 0)..=(term, NodeIndex::MAX));
-        let doubles = voters.filter(|(_, candidates)| is_double(candidates, cluster));
-        let doubles = doubles.map(|(&(_, voter), candidates)| (names.name(voter), candidates));
-        let (name, candidates) =
-            doubles.min_by_key(|&(name, _)| name).expect("the caller found such a voter");
-        let why = format!(
-            "double vote: {name} granted its vote of term {term} to {}",
-            list(candidates.keys())
-        );
-        let events = granted(names, term, candidates).collect();
-        Outcome::Violation { why, events, focus: Focus::term(term) }
+        // The votes are context, so only the leaders are the violation's nodes.
+        let mut violation = Violation::new(why, events, Focus::term(term));
+        violation.events.extend(votes);
+        violation.of(anomaly::TWO_LEADERS)
     }
 
     /// Finds a vote in `granted_by` that is absent from the voter's complete trace.
@@ -405,7 +399,7 @@ impl ElectionSafety {
         cluster: &Cluster,
         streams: &Streams,
         gaps: &mut Gaps,
-    ) -> Option<Outcome> {
+    ) -> Option<Violation> {
         if !cluster.emitted.vote || !cluster.supply.has_in_order("vote") || self.is_full {
             return None;
         }
@@ -447,7 +441,8 @@ impl ElectionSafety {
                     let what =
                         format!("leads term {term}, granted by {}", list(&election.granted_by));
                     let events = vec![Witness::new(names, election.place, Some(term), what)];
-                    return Some(Outcome::Violation { why, events, focus: Focus::term(term) });
+                    let violation = Violation::new(why, events, Focus::term(term));
+                    return Some(violation.of(anomaly::VOTE_NOT_GRANTED).involving(voter));
                 }
             }
         }

@@ -18,10 +18,13 @@ use protocol::trace::{ChainHash, TraceKind};
 use rustc_hash::FxHashMap;
 
 use super::RECORDS_MAX;
+use super::anomaly::Anomaly;
 use super::cluster::{AppliedIndex, Emitted};
-use super::finding::{Focus, Invariant, Outcome, Violations, Witness};
+use super::finding::{Focus, Invariant, Witness};
+use super::judgement::Judgement;
 use super::place::Place;
 use super::rule::{AllTraces, Rule, Traced};
+use super::violation::{Violation, Violations};
 
 /// The `result` of a deduplicated request.
 const DUPLICATE: &str = "duplicate";
@@ -99,7 +102,7 @@ impl Rule for ExactlyOnce {
                 return;
             }
 
-            self.violations.offer(apply.idx, place, || {
+            self.violations.offer(Anomaly::SOLE, apply.idx, place, || {
                 let where_before =
                     before.map_or("an earlier index".to_string(), |it| format!("index {}", it.2));
                 let why = format!(
@@ -112,7 +115,7 @@ impl Rule for ExactlyOnce {
                 };
                 let events = before.map(|it| witness(it.2, it.3));
                 let events = events.into_iter().chain([witness(apply.idx, place)]).collect();
-                Outcome::Violation { why, events, focus: Focus::idx(apply.idx) }
+                Violation::new(why, events, Focus::idx(apply.idx))
             });
         }
 
@@ -123,17 +126,17 @@ impl Rule for ExactlyOnce {
         self.recent.push_back((client, req.msg_id, apply.idx, place));
     }
 
-    fn finish(&mut self, all: AllTraces<'_>) -> Outcome {
+    fn finish(&mut self, all: AllTraces<'_>) -> Judgement {
         let AllTraces { cluster, gaps, .. } = all;
         if !cluster.promises_exactly_once {
             let why = "the system does not promise that a request delivered twice is applied once";
-            return Outcome::Skipped { why: why.to_string() };
+            return Judgement::skipped(why);
         }
         let mut gaps = gaps.clone();
         if self.is_full {
-            gaps.add("too many requests to keep in memory".to_string());
+            gaps.add_limit("too many requests to keep in memory".to_string());
         }
-        self.violations.outcome(&gaps)
+        Judgement::of([&self.violations], gaps)
     }
 }
 

@@ -5,9 +5,7 @@ use std::fmt;
 use protocol::NodeId;
 use protocol::trace::ChainHash;
 
-use super::gaps::Gaps;
 use super::place::{Names, Place};
-use super::supply::Supply;
 
 /// Generates [`Invariant`] with its names and statements.
 macro_rules! invariants {
@@ -159,66 +157,6 @@ impl fmt::Display for Witness {
             Some(term) => write!(f, ", term {term}): {what}"),
             None => write!(f, "): {what}"),
         }
-    }
-}
-
-/// Maximum number of violations per list. Only one is reported; the others are fallbacks in case
-/// its evidence turns out to be a tracing fault.
-const CANDIDATES_MAX: usize = 8;
-
-/// The earliest violations, ordered by index or term and then by place. This order is independent
-/// of the interleaving of traces, and later violations are often consequences of the first.
-#[derive(Debug, Default)]
-pub(super) struct Violations(Vec<((u64, Place), Outcome)>);
-
-impl Violations {
-    pub fn offer(&mut self, at: u64, place: Place, make: impl FnOnce() -> Outcome) {
-        let key = (at, place);
-        let Err(position) = self.0.binary_search_by_key(&key, |(known, _)| *known) else { return };
-        if position < CANDIDATES_MAX {
-            self.0.insert(position, (key, make()));
-            self.0.truncate(CANDIDATES_MAX);
-        }
-    }
-
-    pub fn extend(&mut self, other: &Violations) {
-        for ((at, place), outcome) in &other.0 {
-            self.offer(*at, *place, || outcome.clone());
-        }
-    }
-
-    /// The first violation without a distrusted witness. For each violation that is skipped, the
-    /// tracing fault of its distrusted witness is added to `gaps`.
-    pub fn first(&self, gaps: &mut Gaps) -> Option<Outcome> {
-        let mut is_trusted = |outcome: &&Outcome| match outcome {
-            Outcome::Violation { events, .. } => {
-                !events.iter().any(|it| gaps.is_distrusted(&it.node, it.incarnation, it.seq))
-            }
-            _ => true,
-        };
-        self.0.iter().map(|(_, outcome)| outcome).find(&mut is_trusted).cloned()
-    }
-
-    /// The first violation; otherwise unknown if there are gaps, and valid if not.
-    pub fn outcome(&self, gaps: &Gaps) -> Outcome {
-        let mut gaps = gaps.clone();
-        self.first(&mut gaps).unwrap_or_else(|| gaps.into_outcome())
-    }
-}
-
-impl Gaps {
-    /// The outcome for a group that did nothing which the invariant is about.
-    pub fn into_idle(mut self, why: &str, supply: &Supply) -> Outcome {
-        if supply.may_be_idle && self.count() == 0 {
-            return Outcome::Skipped { why: why.to_owned() };
-        }
-        self.add(why.to_owned());
-        self.into_outcome()
-    }
-
-    /// `Valid` if there are no gaps, and otherwise `Unknown`.
-    pub fn into_outcome(self) -> Outcome {
-        self.describe().map_or(Outcome::Valid, |gaps| Outcome::Unknown { gaps })
     }
 }
 

@@ -19,6 +19,7 @@ pub(super) struct Gaps {
     /// In reporting order. Tracing faults come first, because the system's author can fix them.
     named: BTreeSet<(Kind, String)>,
     count: u64,
+    is_over_limit: bool,
     /// The distrusted events by node, incarnation and sequence number, each with its tracing fault.
     distrusted: BTreeMap<(NodeId, u32, u64), String>,
 }
@@ -36,6 +37,16 @@ enum Kind {
 impl Gaps {
     pub fn add(&mut self, what: String) {
         self.insert(Kind::Missing, what);
+    }
+
+    /// Adds a gap that a limit of the checker has caused.
+    pub fn add_limit(&mut self, what: String) {
+        self.is_over_limit = true;
+        self.add(what);
+    }
+
+    pub fn is_over_limit(&self) -> bool {
+        self.is_over_limit
     }
 
     pub fn add_cause(&mut self, what: String) {
@@ -81,6 +92,7 @@ impl Gaps {
             self.insert(*kind, what.clone());
         }
         self.count += other.count - other.named.len() as u64;
+        self.is_over_limit |= other.is_over_limit;
     }
 
     /// The number of gaps, including those that are not described.

@@ -12,12 +12,15 @@
 
 use protocol::trace::{Append, Entry, TraceKind};
 
+use super::anomaly;
 use super::cluster::{Cluster, Emitted};
-use super::finding::{Focus, Invariant, Outcome, Violations, Witness};
+use super::finding::{Focus, Invariant, Witness};
 use super::gaps::Gaps;
+use super::judgement::Judgement;
 use super::node_log::NodeLog;
 use super::place::Place;
 use super::rule::{AllTraces, Rule, Traced};
+use super::violation::{Violation, Violations};
 
 #[derive(Debug, Default)]
 pub(super) struct LeaderAppendOnly {
@@ -62,27 +65,27 @@ impl Rule for LeaderAppendOnly {
         };
         let Some(idx) = changed else { return };
 
-        self.violations.offer(term, place, || {
+        let (anomaly, to_entry, to_log) = match &event.kind {
+            TraceKind::Trunc(_) => (anomaly::TRUNCATION, "removes", "truncates"),
+            _ => (anomaly::OVERWRITE, "overwrites", "overwrites"),
+        };
+        self.violations.offer(anomaly, term, place, || {
             let (leader, last) = (&event.head.node, log.last());
-            let (to_entry, to_log) = match &event.kind {
-                TraceKind::Trunc(_) => ("removes", "truncates"),
-                _ => ("overwrites", "overwrites"),
-            };
             let why = format!(
                 "{leader} {to_entry} index {idx} of its log while it leads term {term}; its last \
                  index was {last}"
             );
             let what = format!("{to_log} its log from index {idx} on");
             let events = vec![Witness::new(&cluster.names, place, Some(term), what)];
-            Outcome::Violation { why, events, focus: Focus::idx(idx).and_term(term) }
+            Violation::new(why, events, Focus::idx(idx).and_term(term))
         });
     }
 
-    fn finish(&mut self, all: AllTraces<'_>) -> Outcome {
+    fn finish(&mut self, all: AllTraces<'_>) -> Judgement {
         let AllTraces { gaps, .. } = all;
         let mut gaps = gaps.clone();
         gaps.extend(&self.gaps);
-        self.violations.outcome(&gaps)
+        Judgement::of([&self.violations], gaps)
     }
 }
 

@@ -26,14 +26,17 @@ use std::collections::{BTreeMap, VecDeque};
 use protocol::NodeId;
 use protocol::trace::{TraceEvent, TraceKind};
 
+use super::anomaly;
 use super::cluster::{Cluster, ElectedLog, Emitted, Update};
 use super::committed::Committed;
 use super::coverage::Coverage;
 use super::entry_table::{EntryRef, EntryTable};
-use super::finding::{Focus, Outcome, Violations, Witness, clause, list};
+use super::finding::{Focus, Witness, clause, list};
 use super::gaps::Gaps;
+use super::judgement::Judgement;
 use super::place::{NodeIndex, Place};
 use super::rule::ObservedFact;
+use super::violation::{Violation, Violations};
 use super::{NODES_MAX, RECORDS_MAX};
 
 /// The trace events that this invariant reads, like `Rule::EVENTS`.
@@ -151,7 +154,7 @@ impl LeaderCompleteness {
 
         if let (TraceKind::Leader(leader), Some(log)) = (&event.kind, update.elected) {
             if self.leaders.len() >= RECORDS_MAX {
-                self.gaps.add("too many elections to keep in memory".to_string());
+                self.gaps.add_limit("too many elections to keep in memory".to_string());
                 return;
             }
             self.leaders.push(Elected {
@@ -169,8 +172,14 @@ impl LeaderCompleteness {
         self.log_ends.push(observed);
     }
 
-    pub fn finish_facts(&self, cluster: &Cluster, gaps: &Gaps, coverage: &mut Coverage) -> Outcome {
-        self.log_ends.judge(cluster, coverage).outcome(gaps)
+    pub fn finish_facts(
+        &self,
+        cluster: &Cluster,
+        votes: &Violations,
+        gaps: Gaps,
+        coverage: &mut Coverage,
+    ) -> Judgement {
+        Judgement::of([&self.log_ends.judge(cluster, coverage), votes], gaps)
     }
 
     /// Checks the leaders so far against the entries below `floor`, before those entries are
@@ -218,7 +227,7 @@ impl LeaderCompleteness {
                     Holds::Yes if committed.reaches_all_before(head) => break,
                     Holds::Yes => {}
                     Holds::No => {
-                        violations.offer(leader.term, leader.place, || {
+                        violations.offer(anomaly::MISSING_ENTRY, leader.term, leader.place, || {
                             self.violation(leader, head, cluster)
                         });
                         break;
@@ -250,7 +259,7 @@ impl LeaderCompleteness {
         if leader.last >= idx || matches!(leader.log, ElectedLog::Contradicted) {
             return;
         }
-        violations.offer(leader.term, leader.place, || {
+        violations.offer(anomaly::MISSING_ENTRY, leader.term, leader.place, || {
             let name = cluster.names.name(leader.place.node());
             let why = format!(
                 "the entry at index {idx} was committed in term {term}, but {name}, leader of \
@@ -258,24 +267,29 @@ impl LeaderCompleteness {
                 leader.term, leader.last
             );
             let events = vec![self.leader_witness(leader, idx, term, cluster)];
-            Outcome::Violation { why, events, focus: Focus::idx(idx).and_term(leader.term) }
+            Violation::new(why, events, Focus::idx(idx).and_term(leader.term))
         });
     }
 
-    /// Returns the outcome, and marks the committed entries in the table.
-    pub fn finish(&mut self, cluster: &mut Cluster, gaps: &Gaps) -> Outcome {
+    /// Also marks the committed entries in the table. `votes` broke the election restriction.
+    pub fn finish(
+        &mut self,
+        cluster: &mut Cluster,
+        votes: &Violations,
+        mut gaps: Gaps,
+    ) -> Judgement {
         let _ = self.judge(cluster);
-        let mut gaps = gaps.clone();
-        if let Some(violation) = self.violations.first(&mut gaps) {
-            return violation;
-        }
+        let mut found = self.violations.firsts(&mut gaps);
+        found.extend(votes.firsts(&mut gaps));
+
         gaps.extend(&cluster.contradictions);
         gaps.extend(&self.gaps);
         if cluster.supply.from_states {
-            if !cluster.emitted.commit || !cluster.emitted.synced {
-                return gaps.into_idle("no state line shows a committed entry", &cluster.supply);
+            if found.is_empty() && (!cluster.emitted.commit || !cluster.emitted.synced) {
+                let why = "no state line shows a committed entry";
+                return Judgement::idle(why, &cluster.supply, gaps);
             }
-            return gaps.into_outcome();
+            return Judgement::new(found, gaps);
         }
 
         if !cluster.emitted.synced {
@@ -300,9 +314,9 @@ impl LeaderCompleteness {
             ));
         }
         if cluster.configs.is_full() {
-            gaps.add("too many configuration changes to keep in memory".to_string());
+            gaps.add_limit("too many configuration changes to keep in memory".to_string());
         }
-        gaps.into_outcome()
+        Judgement::new(found, gaps)
     }
 
     /// The committed entries that a node persisted and then lost.
@@ -322,12 +336,10 @@ impl LeaderCompleteness {
         Witness::new(&cluster.names, leader.place, Some(leader.term), what)
     }
 
-    fn violation(&self, leader: &Elected, head: EntryRef, cluster: &Cluster) -> Outcome {
+    fn violation(&self, leader: &Elected, head: EntryRef, cluster: &Cluster) -> Violation {
         let names = &cluster.names;
         let name = names.name(leader.place.node());
-        let Some(entry) = cluster.table.get(head).copied() else {
-            return Outcome::Unknown { gaps: Vec::new() };
-        };
+        let entry = cluster.table.get(head).expect("only a known entry can be found missing");
 
         let (idx, term) = (head.idx, entry.term);
         let mut events = vec![self.leader_witness(leader, idx, term, cluster)];
@@ -378,7 +390,7 @@ impl LeaderCompleteness {
              term {}, does not hold it",
             leader.term
         );
-        Outcome::Violation { why, events, focus: Focus::idx(idx).and_term(leader.term) }
+        Violation::new(why, events, Focus::idx(idx).and_term(leader.term))
     }
 }
 

@@ -21,18 +21,23 @@ mod sightings;
 use std::collections::BTreeMap;
 
 use super::RECORDS_MAX;
+use super::anomaly;
 use super::cluster::{Cluster, Emitted, Update};
 use super::coverage::Coverage;
 use super::entry_table::{EntryInfo, EntryRef, Mismatch};
-use super::finding::{Focus, Invariant, Outcome, Violations, Witness, list};
+use super::finding::{Focus, Invariant, Witness, list};
 use super::gaps::Gaps;
+use super::judgement::Judgement;
 use super::leader_order::ENTRIES_HAVE_NO_LEADER;
 use super::place::{NodeIndex, Place};
 use super::rule::{AllTraces, ObservedFact, Rule, Traced};
+use super::violation::{Violation, Violations};
 
 #[derive(Debug, Default)]
 pub(super) struct LogMatching {
     violations: Violations,
+    /// Different prefixes that end in two entries of one term, which are a conflict themselves.
+    after_conflicts: Violations,
     /// Keyed by the conflicting entry, the slot of the earlier entry with the same index and term,
     /// and the node that holds the conflicting entry.
     conflicts: BTreeMap<(EntryRef, u16, NodeIndex), Conflict>,
@@ -62,11 +67,21 @@ impl Rule for LogMatching {
         let Traced { node, event, cluster } = traced;
         let (place, term) = (Place::new(node, &event.head), event.head.term);
         for &(entry, mismatch) in &update.mismatches {
-            if let Mismatch::After(_) = mismatch {
+            if let Mismatch::After(slot) = mismatch {
+                let before = EntryRef { idx: entry.idx.saturating_sub(1), slot };
+                let own_term = cluster.table.get(before).map(|it| it.term);
+                let rivals =
+                    cluster.table.at(before.idx).filter(|(_, it)| Some(it.term) == own_term);
+                let violations = if rivals.count() > 1 {
+                    &mut self.after_conflicts
+                } else {
+                    &mut self.violations
+                };
+
                 let make = || violation(place, term, entry, mismatch, cluster);
-                self.violations.offer(entry.idx.saturating_sub(1), place, make);
+                violations.offer(anomaly::DIFFERENT_PREFIX, before.idx, place, make);
             } else if self.conflicts.len() >= RECORDS_MAX {
-                self.gaps.add("too many conflicting entries to keep in memory".to_owned());
+                self.gaps.add_limit("too many conflicting entries to keep in memory".to_owned());
             } else if let Some(own) = cluster.table.get(entry) {
                 let earlier = cluster.table.at(entry.idx).take(entry.slot.into());
                 for (slot, other) in
@@ -90,20 +105,26 @@ impl Rule for LogMatching {
         self.sightings.push(observed, coverage);
     }
 
-    fn finish_facts(&mut self, all: AllTraces<'_>, _: &mut Coverage) -> Outcome {
+    fn finish_facts(&mut self, all: AllTraces<'_>, _: &mut Coverage) -> Judgement {
         self.sightings.judge(all.cluster, &mut self.violations);
         self.finish(all)
     }
 
-    fn finish(&mut self, all: AllTraces<'_>) -> Outcome {
+    fn finish(&mut self, all: AllTraces<'_>) -> Judgement {
         let AllTraces { cluster, gaps, .. } = all;
         if cluster.has_several_leaders {
-            return Outcome::Skipped { why: ENTRIES_HAVE_NO_LEADER.to_string() };
+            return Judgement::skipped(ENTRIES_HAVE_NO_LEADER);
         }
         self.judge_conflicts(u64::MAX, cluster);
         let mut gaps = gaps.clone();
         gaps.extend(&self.gaps);
-        self.violations.outcome(&gaps)
+
+        // Such a prefix only repeats its conflict, unless it is the first evidence.
+        let mut found = self.violations.firsts(&mut gaps);
+        if found.is_empty() || self.after_conflicts.onset() <= self.violations.onset() {
+            found.splice(..0, self.after_conflicts.firsts(&mut gaps));
+        }
+        Judgement::new(found, gaps)
     }
 }
 
@@ -118,7 +139,7 @@ impl LogMatching {
             // undoes the replacement.
             if !is_undone(other) && (is_rewrite || !is_undone(entry)) {
                 let make = || violation(place, term, entry, Mismatch::Differs(other), cluster);
-                self.violations.offer(entry.idx, place, make);
+                self.violations.offer(anomaly::DIFFERENT_ENTRIES, entry.idx, place, make);
             }
         }
     }
@@ -134,7 +155,7 @@ fn violation(
     entry: EntryRef,
     mismatch: Mismatch,
     cluster: &Cluster,
-) -> Outcome {
+) -> Violation {
     let names = &cluster.names;
     let (idx, node) = (entry.idx, names.name(place.node()));
     let describe = |entry: EntryRef| {
@@ -162,18 +183,21 @@ fn violation(
             let before = EntryRef { idx: idx.saturating_sub(1), slot };
             let others = cluster.table.at(before.idx).map(|(slot, _)| slot);
             let others: Vec<u16> = others.filter(|other| *other != slot).take(4).collect();
-            for slot in others {
-                holder(EntryRef { slot, ..before });
+            let mut rivals = String::new();
+            for rival in others.into_iter().map(|slot| EntryRef { slot, ..before }) {
+                if let Some(holder) = holder(rival) {
+                    rivals += &format!(", and {holder} held {}", describe(rival));
+                }
             }
             format!(
                 "the log of {node} and another agree on index {idx} of term {term}, but not on \
-                 the previous index, where {node} holds {}",
+                 the previous index, where {node} holds {}{rivals}",
                 describe(before)
             )
         }
     };
 
-    Outcome::Violation { why, events, focus: Focus::idx(idx).and_term(term) }
+    Violation::new(why, events, Focus::idx(idx).and_term(term))
 }
 
 #[cfg(test)]

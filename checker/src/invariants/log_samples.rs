@@ -24,7 +24,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::NodeId;
 use protocol::message::RaftStatus;
 
-use super::finding::{Finding, Invariant, Outcome, Witness};
+use super::finding::{Finding, Invariant, Witness};
+use super::violation::Violation;
 use completeness::Completeness;
 use convergence::Convergence;
 use terms::Terms;
@@ -49,6 +50,9 @@ pub struct SampledResult {
     /// The number of terms or restarts for which the samples were sufficient to detect a violation.
     pub compared: u64,
     /// The first violation.
+    pub first: Option<Violation>,
+    /// The first violation, without its rule.
+    #[deprecated(note = "use `first`")]
     pub violation: Option<Finding>,
 }
 
@@ -115,8 +119,10 @@ impl LogSamples {
 }
 
 impl SampledResult {
-    fn report(&mut self, invariant: Invariant, outcome: Outcome) {
-        self.violation.get_or_insert(Finding { invariant, outcome });
+    #[expect(deprecated, reason = "fills the released field")]
+    fn report(&mut self, invariant: Invariant, violation: Violation) {
+        self.violation.get_or_insert_with(|| Finding { invariant, outcome: violation.outcome() });
+        self.first.get_or_insert(violation);
     }
 }
 

@@ -28,13 +28,16 @@ use std::collections::BTreeMap;
 
 use protocol::trace::TraceKind;
 
+use super::anomaly;
 use super::cluster::{Cluster, Update};
 use super::configuration::{ConfigId, Configuration, Voters, describe_set};
 use super::coverage::{Clause, Coverage};
-use super::finding::{Focus, Invariant, Outcome, Violations, Witness};
+use super::finding::{Focus, Invariant, Witness};
+use super::judgement::Judgement;
 use super::node_log::NodeLog;
 use super::place::{Names, Place};
 use super::rule::{AllTraces, ObservedFact, Rule, Traced};
+use super::violation::{Violation, Violations};
 
 #[derive(Debug, Default)]
 pub(super) struct MembershipSafety {
@@ -59,7 +62,7 @@ struct Change<'a> {
 }
 
 impl Change<'_> {
-    fn violation(&self, why: String) -> Outcome {
+    fn violation(&self, why: String) -> Violation {
         let Change { place, term, idx, old, new, names } = *self;
         let what = format!(
             "changes its configuration at index {idx} to {} (previously {})",
@@ -67,11 +70,11 @@ impl Change<'_> {
             old.describe(names)
         );
         let events = vec![Witness::new(names, place, Some(term), what)];
-        Outcome::Violation { why, events, focus: Focus::idx(idx) }
+        Violation::new(why, events, Focus::idx(idx))
     }
 
     /// Rule 1.
-    fn disjoint_quorums(&self) -> Option<Outcome> {
+    fn disjoint_quorums(&self) -> Option<Violation> {
         let Change { idx, old, new, names, .. } = *self;
         let (first, second) = old.disjoint_quorums(&new)?;
         Some(self.violation(format!(
@@ -90,15 +93,14 @@ impl Change<'_> {
         let Change { place, term, idx, old, new, names } = *self;
         let name = names.name(place.node());
         if commit < previous {
-            found.offer(idx, place, || {
+            found.offer(anomaly::OVERLAPPING_CHANGES, idx, place, || {
                 self.violation(format!(
                     "{name} changes the configuration at index {idx} before the change at index \
                      {previous} is committed (its commit index is {commit})"
                 ))
             });
-        }
-        if is_single(&old, &new) && commit < first_idx {
-            found.offer(idx, place, || {
+        } else if is_single(&old, &new) && commit < first_idx {
+            found.offer(anomaly::CHANGE_BEFORE_COMMIT, idx, place, || {
                 self.violation(format!(
                     "{name} makes a single-server change at index {idx} before it has committed an \
                      entry of its term {term} (its commit index is {commit})"
@@ -136,7 +138,7 @@ impl Rule for MembershipSafety {
                 Some(term) => self.at_log_start.entry(term).or_default(),
                 None => &mut self.overlap,
             };
-            overlap.offer(cfg.idx, place, || violation);
+            overlap.offer(anomaly::DISJOINT_QUORUMS, cfg.idx, place, || violation);
         }
         // Rules 2 and 3 apply only to the leader that made the change.
         let Some(leading) = state.leading.filter(|it| it.term == term) else { return };
@@ -165,7 +167,7 @@ impl Rule for MembershipSafety {
         self.has_changes = true;
         coverage.add(Clause::QuorumsOverlap);
         if let Some(violation) = change.disjoint_quorums() {
-            self.overlap.offer(idx, place, || violation);
+            self.overlap.offer(anomaly::DISJOINT_QUORUMS, idx, place, || violation);
         }
         if let (Some(commit), Some(first_idx)) = (fact.leader_commit, fact.term_first_idx) {
             coverage.add(Clause::ChangeOrder);
@@ -173,33 +175,31 @@ impl Rule for MembershipSafety {
         }
     }
 
-    fn finish_facts(&mut self, all: AllTraces<'_>, _: &mut Coverage) -> Outcome {
+    fn finish_facts(&mut self, all: AllTraces<'_>, _: &mut Coverage) -> Judgement {
         if !self.has_changes {
             let why = "no change was observed together with the voters that it replaces";
-            return Outcome::Skipped { why: why.to_owned() };
+            return Judgement::skipped(why);
         }
-        let mut gaps = all.gaps.clone();
-        self.overlap.first(&mut gaps).unwrap_or_else(|| self.order.outcome(&gaps))
+        Judgement::of([&self.overlap, &self.order], all.gaps.clone())
     }
 
-    fn finish(&mut self, all: AllTraces<'_>) -> Outcome {
+    fn finish(&mut self, all: AllTraces<'_>) -> Judgement {
         let AllTraces { cluster, gaps, .. } = all;
         if !cluster.supply.has("cfg") {
             let why = match cluster.supply.from_states {
                 true => "the state lines do not give the configuration",
                 false => "no observer supplies `cfg`",
             };
-            return Outcome::Skipped { why: why.to_owned() };
+            return Judgement::skipped(why);
         }
         let mut gaps = gaps.clone();
         let at_log_start = self.at_log_start.iter().filter(|(term, _)| cluster.is_led(**term));
         let violations = at_log_start.map(|(_, overlap)| overlap).chain([&self.overlap]);
         let violations = violations.chain(cluster.emitted.commit.then_some(&self.order));
-        if let Some(violation) = violations.filter_map(|list| list.first(&mut gaps)).next() {
-            return violation;
-        }
-        if cluster.configs.all().all(|config| config.reported.is_empty()) {
-            return gaps.into_idle("no event names the voters", &cluster.supply);
+        let found = Vec::from_iter(violations.flat_map(|list| list.firsts(&mut gaps)));
+
+        if found.is_empty() && cluster.configs.all().all(|config| config.reported.is_empty()) {
+            return Judgement::idle("no event names the voters", &cluster.supply, gaps);
         }
         for config in cluster.configs.all().skip(1) {
             if config.reported.len() > 1 {
@@ -214,16 +214,16 @@ impl Rule for MembershipSafety {
             ));
         }
         if cluster.configs.is_full() {
-            gaps.add("too many configuration changes to keep in memory".to_string());
+            gaps.add_limit("too many configuration changes to keep in memory".to_string());
         }
-        gaps.into_outcome()
+        Judgement::new(found, gaps)
     }
 }
 
 impl MembershipSafety {
     /// Rule 4.
     fn stale(&mut self, place: Place, idx: u64, known: u64, cluster: &Cluster) {
-        self.overlap.offer(known, place, || {
+        self.overlap.offer(anomaly::STALE_CONFIGURATION, known, place, || {
             let names = &cluster.names;
             let why = format!(
                 "{} uses the stale configuration of index {idx}, though its snapshot covers the \
@@ -232,7 +232,7 @@ impl MembershipSafety {
             );
             let what = format!("has the configuration of index {idx} in force");
             let events = vec![Witness::new(names, place, None, what)];
-            Outcome::Violation { why, events, focus: Focus::idx(known) }
+            Violation::new(why, events, Focus::idx(known))
         });
     }
 }

@@ -15,6 +15,9 @@
 //! node traces the required events. Otherwise the outcome is [`Outcome::Unknown`], and lists the
 //! gaps: missing, repeated or contradictory events.
 //!
+//! **Rules.** An invariant has one or more rules, each named by an [`Anomaly`]. Checking goes on
+//! after a violation, and a [`Judgement`] lists the first violation of each rule.
+//!
 //! **Tracing faults** are events that no system, correct or not, can produce, and so indicate a bug
 //! in the instrumentation. They count as gaps. An event that contradicts others is *distrusted*: a
 //! violation that depends on it is reported as unknown.
@@ -51,6 +54,8 @@ pub mod read_safety;
 pub mod snapshot_matching;
 pub mod state_machine_safety;
 
+mod anomaly;
+mod chronology;
 mod cluster;
 mod committed;
 mod configuration;
@@ -60,6 +65,7 @@ mod entry_table;
 mod facts;
 mod finding;
 mod gaps;
+mod judgement;
 mod leader_order;
 mod log_samples;
 mod node_log;
@@ -75,16 +81,20 @@ mod term_starts;
 mod tests;
 mod timing;
 mod unreadable;
+mod violation;
 
+pub use anomaly::Anomaly;
 pub use coverage::Coverage;
 pub(crate) use finding::list;
 pub use finding::{Finding, Focus, Invariant, Outcome, Witness};
 pub use gaps::TracingFault;
+pub use judgement::{Extent, Judgement};
 pub use log_samples::{LogSamples, SampledResult};
 pub use samples::{Sample, Samples};
 pub use story::Story;
 pub use supply::Supply;
 pub use timing::{Timing, TimingMeter};
+pub use violation::Violation;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -94,6 +104,7 @@ use protocol::trace::{Fact, TraceEvent, TraceKind};
 #[cfg(test)]
 use tests::{correct_runs, generate, testing, trace_dialects};
 
+use chronology::Chronology;
 use cluster::{Cluster, Emitted, Update};
 use durable_before_sent::DurableBeforeSent;
 use election_restriction::ElectionRestriction;
@@ -180,7 +191,7 @@ macro_rules! rules {
                 $(self.$module.forget_below(floor, cluster);)*
             }
 
-            /// The invariant's outcome, or `None` if it is not a [`Rule`]. `log_gaps` is `all.gaps`
+            /// The invariant's result, or `None` if it is not a [`Rule`]. `log_gaps` is `all.gaps`
             /// plus the errors of log replay.
             fn finish(
                 &mut self,
@@ -188,15 +199,15 @@ macro_rules! rules {
                 all: AllTraces<'_>,
                 log_gaps: &Gaps,
                 coverage: &mut Coverage,
-            ) -> Option<Outcome> {
+            ) -> Option<Judgement> {
                 $(if invariant == $module::$Rule::INVARIANT {
                     if all.cluster.supply.is_partial() {
                         return Some(self.$module.finish_facts(all, coverage));
                     }
                     let gaps = if $module::$Rule::NEEDS_LOGS { log_gaps } else { all.gaps };
-                    let outcome = self.$module.finish(AllTraces { gaps, ..all });
+                    let judgement = self.$module.finish(AllTraces { gaps, ..all });
                     self.$module.unchecked().into_iter().for_each(|it| coverage.remove(it));
-                    return Some(outcome);
+                    return Some(judgement);
                 })*
                 None
             }
@@ -251,6 +262,9 @@ pub struct Invariants {
     gaps: Gaps,
     cluster: Cluster,
     unreadable: Unreadable,
+    chronology: Chronology,
+    /// A state line had a commit index beyond its log. A violation can cause this defect.
+    has_commit_beyond_log: bool,
     entries_max: u64,
     settle_every: u64,
     events: u64,
@@ -277,6 +291,8 @@ impl Invariants {
             replaced_data: BTreeMap::new(),
             cluster,
             unreadable: Unreadable::default(),
+            chronology: Chronology::default(),
+            has_commit_beyond_log: false,
             entries_max: ENTRIES_MAX,
             settle_every: SETTLE_EVERY,
             events: 0,
@@ -366,9 +382,13 @@ impl Invariants {
             self.cluster.invalidate(node);
             self.state_machine_safety.invalidate(node);
         }
-        let ends_whole = accepted.is_end && self.cluster.supply.gap.is_none();
-        if ends_whole || fact.is_some_and(|it| it.begins_line) {
+        let begins_line = fact.is_some_and(|it| it.begins_line);
+        let has_gap = self.cluster.supply.gap.is_some();
+        if begins_line || accepted.is_end && !has_gap {
             self.cluster.note_printed(node);
+        }
+        if has_gap && self.cluster.supply.from_states && (begins_line || accepted.is_end) {
+            self.has_commit_beyond_log |= self.cluster.commits_beyond_log(node);
         }
         if accepted.is_end {
             self.cluster.node(node).has_ended = true;
@@ -393,6 +413,7 @@ impl Invariants {
         if name == "assert" || !self.cluster.supply.has(name) {
             return;
         }
+        self.chronology.push(place, event.head.term);
         if is_partial || name == "ack" {
             return self.push_fact(place, event, fact);
         }
@@ -508,11 +529,13 @@ impl Invariants {
 
     /// The outcomes, one for each of [`Invariant::ALL`].
     pub fn finish(self) -> Vec<Finding> {
-        self.finish_with_coverage().0
+        let (judgements, _) = self.judge();
+        let all = Invariant::ALL.into_iter().zip(judgements);
+        all.map(|(invariant, it)| Finding { invariant, outcome: it.outcome }).collect()
     }
 
-    /// The outcomes, and which clauses of the invariants they cover.
-    pub fn finish_with_coverage(mut self) -> (Vec<Finding>, Coverage) {
+    /// The full results, one for each of [`Invariant::ALL`], and the clauses that they cover.
+    pub fn judge(mut self) -> (Vec<Judgement>, Coverage) {
         let is_partial = self.streams.are_partial;
         let mut coverage = if is_partial {
             self.coverage
@@ -527,15 +550,14 @@ impl Invariants {
         let mut gaps = self.gaps.clone();
         self.election_restriction.distrust_votes(&self.cluster, &mut gaps);
         self.election_restriction.judge_blind_votes(&self.cluster, &mut coverage, &mut gaps);
-        let restriction = self.election_restriction.first(&mut gaps);
+        let votes = self.election_restriction.violations();
 
-        let mut completeness = match is_partial {
-            true => self.leader_completeness.finish_facts(&self.cluster, &gaps, &mut coverage),
-            false => self.leader_completeness.finish(&mut self.cluster, &gaps),
+        let completeness = match is_partial {
+            true => {
+                self.leader_completeness.finish_facts(&self.cluster, &votes, gaps, &mut coverage)
+            }
+            false => self.leader_completeness.finish(&mut self.cluster, &votes, gaps),
         };
-        if !matches!(completeness, Outcome::Violation { .. }) {
-            completeness = restriction.unwrap_or(completeness);
-        }
 
         // A failed replay makes only the log-based invariants unknown.
         let mut log_gaps = self.gaps.clone();
@@ -544,11 +566,11 @@ impl Invariants {
         let (gaps, log_gaps) = (&self.gaps, &log_gaps);
         let all = AllTraces { cluster, streams, gaps };
 
-        let outcome = |invariant: Invariant| {
+        let judge = |invariant: Invariant| {
             let of_rule = self.rules.finish(invariant, all, log_gaps, &mut coverage);
-            let outcome = of_rule.unwrap_or_else(|| match invariant {
+            let mut judgement = of_rule.unwrap_or_else(|| match invariant {
                 Invariant::LeaderCompleteness if cluster.has_several_leaders => {
-                    Outcome::Skipped { why: leader_order::ENTRIES_HAVE_NO_LEADER.to_string() }
+                    Judgement::skipped(leader_order::ENTRIES_HAVE_NO_LEADER)
                 }
                 Invariant::LeaderCompleteness => completeness.clone(),
                 Invariant::StateMachineSafety if is_partial => {
@@ -568,15 +590,28 @@ impl Invariants {
                 _ => unreachable!("every other invariant is a rule"),
             });
 
-            let outcome = self.unreadable.downgrade(invariant, outcome);
-            let outcome = match is_partial {
+            let outcome = self.unreadable.downgrade(invariant, judgement.outcome);
+            judgement.outcome = match is_partial {
                 true => coverage.qualify(invariant, outcome, &cluster.supply),
                 false => or_not_emitted(invariant, outcome, cluster),
             };
-            Finding { invariant, outcome }
+            self.chronology.sort(&mut judgement.violations, &cluster.names);
+            judgement
         };
+        let mut judgements = Invariant::ALL.map(judge);
 
-        (Invariant::ALL.into_iter().map(outcome).collect(), coverage)
+        // A violation of any invariant can explain contradictory events, but not missing ones.
+        let is_violated = judgements.iter().any(|it| !it.violations.is_empty());
+        let lacks_events = gaps.count() > u64::from(self.has_commit_beyond_log);
+        for (invariant, judgement) in Invariant::ALL.into_iter().zip(&mut judgements) {
+            judgement.extent = match judgement.outcome {
+                Outcome::Valid | Outcome::Skipped { .. } => Extent::Whole,
+                _ if lacks_events || self.unreadable.affects(invariant) => Extent::Partial,
+                _ if is_violated => judgement.extent,
+                _ => Extent::Partial,
+            };
+        }
+        (judgements.into(), coverage)
     }
 
     /// Findings that skip every invariant for this reason, such as disabled tracing.

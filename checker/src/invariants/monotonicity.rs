@@ -22,14 +22,17 @@ use std::collections::BTreeMap;
 use protocol::NodeId;
 use protocol::trace::{HardState, Start, TraceEvent, TraceKind};
 
+use super::anomaly::{self, Anomaly};
 use super::cluster::Cluster;
 use super::coverage::{Clause, Coverage};
-use super::finding::{Focus, Outcome, Violations, Witness};
+use super::finding::{Focus, Witness};
 use super::gaps::{Gaps, describe_place};
+use super::judgement::Judgement;
 use super::leader_order::rank;
 use super::node_state::may_be_delayed;
 use super::place::{NodeIndex, Place};
 use super::rule::ObservedFact;
+use super::violation::{Violation, Violations};
 
 /// The trace events that this invariant reads, like `Rule::EVENTS`.
 pub(super) const EVENTS: &[&str] = &["start", "hard", "trunc", "commit", "apply"];
@@ -65,6 +68,15 @@ struct Watermarks {
     applied: Option<(u64, Place)>,
     /// The latest durable term and vote of all incarnations.
     hard: Option<DurableVote>,
+    /// The term and vote that wrongly replaced `hard`. A restart that recovers them loses nothing.
+    regressed: Option<DurableVote>,
+}
+
+impl Watermarks {
+    /// Takes the term and vote that the next incarnation must recover.
+    fn take_durable(&mut self) -> Option<DurableVote> {
+        self.regressed.take().or(self.hard.take())
+    }
 }
 
 /// A term that a node was in.
@@ -90,11 +102,12 @@ struct DurableVote {
 /// A value that decreased.
 #[derive(Debug)]
 struct Regression {
+    anomaly: Anomaly,
     why: String,
     /// The event with the earlier value.
     before: Place,
-    /// The new value.
-    to: u64,
+    /// The earlier value, which orders the regressions of one rule.
+    from: u64,
     focus: Focus,
 }
 
@@ -105,7 +118,7 @@ struct TermDecrease {
     from: u64,
     to: u64,
     place: Place,
-    outcome: Outcome,
+    violation: Violation,
 }
 
 impl Monotonicity {
@@ -128,7 +141,7 @@ impl Monotonicity {
         } else if place.incarnation != self.nodes[node].incarnation {
             // A new incarnation has begun, but its `start` is missing.
             self.end_incarnation(node, cluster, gaps);
-            let hard = self.nodes[node].hard.take();
+            let hard = self.nodes[node].take_durable();
             self.nodes[node] =
                 Watermarks { incarnation: place.incarnation, hard, ..Watermarks::default() };
         }
@@ -142,9 +155,9 @@ impl Monotonicity {
         }
 
         let regression = regression.or_else(|| self.check_state(event, place, cluster));
-        let Some(Regression { why, before, to, focus }) = regression else { return };
-        let outcome = || violation(why, before, (place, event.head.term), focus, cluster);
-        self.violations.offer(to, place, outcome);
+        let Some(Regression { anomaly, why, before, from, focus }) = regression else { return };
+        let make = || violation(why, before, (place, event.head.term), focus, cluster);
+        self.violations.offer(anomaly, from, place, make);
     }
 
     /// In partial traces only `hard` is checked: the other facts are just lower bounds.
@@ -164,16 +177,18 @@ impl Monotonicity {
         let hard = DurableVote { term, vote: fact.vote.clone(), place, is_confirmed: true };
         let Some(before) = self.nodes[place.node()].hard.replace(hard) else { return };
         let (name, has_restarted) = (observed.name(), before.place.incarnation < place.incarnation);
-        let why = match &before.vote {
-            _ if term < before.term => {
-                format!("{name} lowers its durable term from {} to {term}", before.term)
-            }
-            Some(vote) if has_restarted && term == before.term && fact.vote != before.vote => {
-                format!("{name} restarts without its durable vote of term {term} for {vote}")
-            }
+        let (anomaly, why) = match &before.vote {
+            _ if term < before.term => (
+                if has_restarted { anomaly::TERM_LOST } else { anomaly::TERM_LOWERED },
+                format!("{name} lowers its durable term from {} to {term}", before.term),
+            ),
+            Some(vote) if has_restarted && term == before.term && fact.vote != before.vote => (
+                anomaly::VOTE_LOST,
+                format!("{name} restarts without its durable vote of term {term} for {vote}"),
+            ),
             _ => return,
         };
-        self.violations.offer(term, place, || {
+        self.violations.offer(anomaly, before.term, place, || {
             violation(why, before.place, (place, term), Focus::term(term), cluster)
         });
     }
@@ -181,7 +196,7 @@ impl Monotonicity {
     /// Discards the durable term and vote of a node that was replaced.
     pub fn forget(&mut self, node: NodeIndex) {
         if let Some(marks) = self.nodes.get_mut(node) {
-            marks.hard = None;
+            marks.take_durable();
         }
     }
 
@@ -202,10 +217,20 @@ impl Monotonicity {
         }
         self.end_incarnation(node, cluster, gaps);
 
-        let hard = self.nodes[node].hard.take();
+        let hard = self.nodes[node].take_durable();
         let hard = hard
             .filter(|hard| hard.is_confirmed || hard.term <= term || cluster.supply.from_states);
         let snapshot = cluster.nodes.get(node).map_or(0, |state| state.snapshot);
+        let lost_snapshot = cluster.supply.from_states && start.last.max(start.snap_idx) < snapshot;
+        if let Some(hard) = hard.as_ref().filter(|_| lost_snapshot) {
+            let why = format!(
+                "{name} restarts with its commit index below its durable snapshot at index \
+                 {snapshot}, which its log lacks too"
+            );
+            let make = || violation(why, hard.place, (place, term), Focus::term(term), cluster);
+            self.violations.offer(anomaly::SNAPSHOT_LOST, hard.term, place, make);
+        }
+
         let regression = hard.and_then(|hard| {
             // A vote for an unknown node is a tracing fault.
             let durable_vote = hard.vote.as_ref().filter(|vote| cluster.names.find(vote).is_some());
@@ -214,11 +239,6 @@ impl Monotonicity {
                 format!(
                     "{name} begins incarnation {} in term {term}, though term {} was durable",
                     place.incarnation, hard.term
-                )
-            } else if cluster.supply.from_states && start.last.max(start.snap_idx) < snapshot {
-                format!(
-                    "{name} restarts with its commit index below its durable snapshot at index \
-                     {snapshot}, which its log lacks too"
                 )
             } else if lost_vote {
                 let vote = |vote: &Option<NodeId>| {
@@ -235,8 +255,10 @@ impl Monotonicity {
                 return None;
             };
 
+            let anomaly = if lost_vote { anomaly::VOTE_LOST } else { anomaly::TERM_LOST };
+            let focus = Focus::term(term);
             let regression =
-                Regression { why, before: hard.place, to: term, focus: Focus::term(term) };
+                Regression { anomaly, why, before: hard.place, from: hard.term, focus };
             if lost_vote && cluster.supply.from_states {
                 self.changed_votes.entry((term, start.vote.clone())).or_insert((place, regression));
                 return None;
@@ -260,7 +282,8 @@ impl Monotonicity {
     fn end_incarnation(&mut self, node: NodeIndex, cluster: &Cluster, gaps: &mut Gaps) {
         let marks = &mut self.nodes[node];
         if let Some(decrease) = marks.decrease.take() {
-            self.violations.offer(decrease.to, decrease.place, || decrease.outcome);
+            self.violations
+                .offer(anomaly::TERM_LOWERED, decrease.from, decrease.place, || decrease.violation);
         }
         // Only one event reported the highest term, and only delayed events with lower terms
         // followed. This is not a violation, but that event's term may be wrong, so the event must
@@ -291,9 +314,8 @@ impl Monotonicity {
         {
             marks.decrease = None;
             let why = format!("{} lowers its term from {term} to {lower}", event.head.node);
-            let outcome =
-                || violation(why, hard.place, (first, lower), Focus::term(lower), cluster);
-            self.violations.offer(lower, first, outcome);
+            let make = || violation(why, hard.place, (first, lower), Focus::term(lower), cluster);
+            self.violations.offer(anomaly::TERM_LOWERED, term, first, make);
         }
     }
 
@@ -317,7 +339,9 @@ impl Monotonicity {
             } else {
                 marks.term =
                     Some(TermMark { term: decrease.to, place: decrease.place, is_confirmed: true });
-                self.violations.offer(decrease.to, decrease.place, || decrease.outcome);
+                self.violations.offer(anomaly::TERM_LOWERED, decrease.from, decrease.place, || {
+                    decrease.violation
+                });
             }
         }
 
@@ -351,9 +375,9 @@ impl Monotonicity {
             } else if !is_delayed {
                 let why = format!("{name} lowers its term from {} to {term}", highest.term);
                 let focus = Focus::term(term);
-                let outcome = violation(why, highest.place, (place, term), focus, cluster);
+                let violation = violation(why, highest.place, (place, term), focus, cluster);
                 marks.decrease =
-                    Some(TermDecrease { from: highest.term, to: term, place, outcome });
+                    Some(TermDecrease { from: highest.term, to: term, place, violation });
             }
         }
     }
@@ -384,42 +408,43 @@ impl Monotonicity {
         let is_beyond_log = |idx: u64| log.is_some_and(|log| idx > log.last());
 
         match &event.kind {
-            TraceKind::HardState(HardState { vote }) => match &marks.hard {
-                Some(before) if before.term > term => {
-                    let why =
-                        format!("{name} lowers its durable term from {} to {term}", before.term);
-                    Some(Regression {
-                        why,
-                        before: before.place,
-                        to: term,
-                        focus: Focus::term(term),
-                    })
-                }
-                Some(DurableVote { term: before, vote: Some(old), place: at, .. })
-                    if *before == term && is_withdrawn(old, vote.as_ref(), cluster) =>
-                {
-                    let new = vote.as_ref().map_or("nobody", NodeId::as_str);
-                    let why = format!(
-                        "{name} changes its durable vote of term {term} from {old} to {new}"
-                    );
-                    Some(Regression { why, before: *at, to: term, focus: Focus::term(term) })
-                }
-                _ => {
-                    let is_confirmed = marks.term.is_some_and(|highest| {
-                        highest.term == term && (highest.is_confirmed || highest.place != place)
-                    });
-                    marks.hard =
-                        Some(DurableVote { term, vote: vote.clone(), place, is_confirmed });
-                    None
-                }
-            },
+            TraceKind::HardState(HardState { vote }) => {
+                let is_confirmed = marks.term.is_some_and(|highest| {
+                    highest.term == term && (highest.is_confirmed || highest.place != place)
+                });
+                let hard = Some(DurableVote { term, vote: vote.clone(), place, is_confirmed });
+
+                let (anomaly, why) = match &marks.hard {
+                    Some(before) if before.term > term => (
+                        anomaly::TERM_LOWERED,
+                        format!("{name} lowers its durable term from {} to {term}", before.term),
+                    ),
+                    Some(DurableVote { term: before, vote: Some(old), .. })
+                        if *before == term && is_withdrawn(old, vote.as_ref(), cluster) =>
+                    {
+                        let new = vote.as_ref().map_or("nobody", NodeId::as_str);
+                        let why = format!(
+                            "{name} changes its durable vote of term {term} from {old} to {new}"
+                        );
+                        (anomaly::VOTE_CHANGED, why)
+                    }
+                    _ => {
+                        (marks.hard, marks.regressed) = (hard, None);
+                        return None;
+                    }
+                };
+
+                marks.regressed = hard;
+                let &DurableVote { place: before, term: from, .. } = marks.hard.as_ref()?;
+                Some(Regression { anomaly, why, before, from, focus: Focus::term(term) })
+            }
 
             TraceKind::Commit(commit) => match marks.commit {
                 Some((before, at)) if before > commit.idx => {
                     let why =
                         format!("{name} lowers its commit index from {before} to {}", commit.idx);
-                    let focus = Focus::idx(commit.idx);
-                    Some(Regression { why, before: at, to: commit.idx, focus })
+                    let (anomaly, focus) = (anomaly::COMMIT_LOWERED, Focus::idx(commit.idx));
+                    Some(Regression { anomaly, why, before: at, from: before, focus })
                 }
                 // A follower may trace the leader's commit index without clamping it to its log.
                 _ if is_beyond_log(commit.idx) => None,
@@ -434,7 +459,8 @@ impl Monotonicity {
                 match marks.applied {
                     Some((before, at)) if before >= idx => {
                         let why = format!("{name} applies index {idx} after index {before}");
-                        Some(Regression { why, before: at, to: idx, focus: Focus::idx(idx) })
+                        let (anomaly, focus) = (anomaly::APPLIED_LOWERED, Focus::idx(idx));
+                        Some(Regression { anomaly, why, before: at, from: before, focus })
                     }
                     _ => {
                         marks.applied = Some((idx, place));
@@ -452,8 +478,8 @@ impl Monotonicity {
                          index {commit}",
                         trunc.from_idx
                     );
-                    let to = trunc.from_idx;
-                    Regression { why, before: at, to, focus: Focus::idx(to) }
+                    let (anomaly, focus) = (anomaly::TRUNCATED_COMMIT, Focus::idx(trunc.from_idx));
+                    Regression { anomaly, why, before: at, from: commit, focus }
                 })
             }
             _ => None,
@@ -465,7 +491,7 @@ impl Monotonicity {
         cluster: &Cluster,
         gaps: &mut Gaps,
         coverage: &mut Coverage,
-    ) -> Outcome {
+    ) -> Judgement {
         self.restarts.judge(cluster, coverage, &mut self.violations);
         for node in 0..self.nodes.len() {
             self.end_incarnation(node, cluster, gaps);
@@ -475,7 +501,7 @@ impl Monotonicity {
             let is_winner =
                 |id| cluster.names.find(&id).is_some_and(|it| cluster.may_be_adopted(term, it));
             if !vote.map_or(self.clears_votes, is_winner) {
-                self.violations.offer(term, place, || {
+                self.violations.offer(it.anomaly, term, place, || {
                     violation(it.why, it.before, (place, term), it.focus, cluster)
                 });
             }
@@ -483,7 +509,7 @@ impl Monotonicity {
 
         let mut gaps = gaps.clone();
         gaps.extend(&self.faults);
-        self.violations.outcome(&gaps)
+        Judgement::of([&self.violations], gaps)
     }
 }
 
@@ -518,13 +544,13 @@ fn violation(
     (place, term): (Place, u64),
     focus: Focus,
     cluster: &Cluster,
-) -> Outcome {
+) -> Violation {
     let names = &cluster.names;
     let events = vec![
         Witness::new(names, before, None, "reports the earlier state".to_string()),
         Witness::new(names, place, Some(term), "goes back".to_string()),
     ];
-    Outcome::Violation { why, events, focus }
+    Violation::new(why, events, focus)
 }
 
 #[cfg(test)]

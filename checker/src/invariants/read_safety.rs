@@ -22,12 +22,16 @@ use std::collections::BTreeMap;
 
 use protocol::trace::{Read, TraceKind};
 
+use super::anomaly;
 use super::cluster::{Cluster, Emitted};
 use super::coverage::{Clause, Coverage};
-use super::finding::{Focus, Invariant, Outcome, Violations, Witness, clause, list};
+use super::finding::{Focus, Invariant, Witness, clause, list};
 use super::gaps::{Gaps, describe_place};
+use super::judgement::Judgement;
+use super::node_state::Leading;
 use super::place::{NodeIndex, Place};
 use super::rule::{AllTraces, ObservedFact, Rule, Traced};
+use super::violation::{Violation, Violations};
 
 #[derive(Debug, Default)]
 pub(super) struct ReadSafety {
@@ -63,17 +67,7 @@ impl Rule for ReadSafety {
             *self.has_acks.get_or_insert(false) |= !read.acks.is_empty();
         }
 
-        let behind = cluster.lags_behind(node, read.idx);
-        let (violations, broken) = match (behind, rule_violation(node, read, term, cluster)) {
-            (_, Some(broken)) => (&mut self.violations, broken),
-            (Some(applied), None) => {
-                let idx = read.idx;
-                let how = format!("at index {idx}, though it has applied only up to {applied}");
-                (&mut self.unapplied, how)
-            }
-            _ => return,
-        };
-        violations.offer(term, place, || {
+        let violation = |broken: String| {
             let what = format!(
                 "releases a read (mode {}) at index {}{}",
                 read.mode,
@@ -85,8 +79,22 @@ impl Rule for ReadSafety {
             if cluster.supply.is_observed() {
                 why += &format!(" (term {term}, index {})", read.idx);
             }
-            Outcome::Violation { why, events, focus: Focus::idx(read.idx).and_term(term) }
-        });
+            Violation::new(why, events, Focus::idx(read.idx).and_term(term))
+        };
+
+        let leading = cluster.nodes.get(node).and_then(|state| state.leading);
+        if let Some(leading) = leading.filter(|leading| leading.term == term) {
+            if let Some(how) = stale_index(read, leading) {
+                self.violations.offer(anomaly::STALE_INDEX, term, place, || violation(how));
+            }
+            if let Some(how) = unconfirmed(node, read, cluster) {
+                self.violations.offer(anomaly::NO_QUORUM, term, place, || violation(how));
+            }
+        }
+        if let Some(applied) = cluster.lags_behind(node, read.idx) {
+            let how = format!("at index {}, though it has applied only up to {applied}", read.idx);
+            self.unapplied.offer(anomaly::BEYOND_APPLIED, term, place, || violation(how));
+        }
     }
 
     fn fact(&mut self, observed: ObservedFact<'_>, coverage: &mut Coverage) {
@@ -103,7 +111,7 @@ impl Rule for ReadSafety {
         let Some(configuration) = counted else { return };
         coverage.add(Clause::ReadQuorum);
         if !configuration.is_quorum(cluster.set(&fact.acks) | 1 << place.node()) {
-            self.violations.offer(term, place, || {
+            self.violations.offer(anomaly::NO_QUORUM, term, place, || {
                 observed.violation(format!(
                     "{} releases a read in term {term} that {} confirmed, which is not a quorum of \
                      {}",
@@ -115,7 +123,7 @@ impl Rule for ReadSafety {
         }
     }
 
-    fn finish_facts(&mut self, all: AllTraces<'_>, coverage: &mut Coverage) -> Outcome {
+    fn finish_facts(&mut self, all: AllTraces<'_>, coverage: &mut Coverage) -> Judgement {
         let Cluster { facts, names, .. } = all.cluster;
         if facts.has_commits() && !self.lowest.is_empty() {
             coverage.add(Clause::ReadIndex);
@@ -123,33 +131,30 @@ impl Rule for ReadSafety {
         for (&term, &(idx, place)) in &self.lowest {
             let commit = facts.committed_before(term).map(|it| it.highest);
             let Some(commit) = commit.filter(|commit| commit.idx > idx) else { continue };
-            self.violations.offer(term, place, || {
+            self.violations.offer(anomaly::STALE_INDEX, term, place, || {
                 let what = format!("releases a read at index {idx}");
                 let why = format!(
-                    "{} {what} in term {term}, though index {} was committed by term {}",
+                    "{} {what} in term {term}, though index {} was committed by term {}; {} \
+                     reports the commit",
                     names.name(place.node()),
                     commit.idx,
-                    commit.term
+                    commit.term,
+                    names.name(commit.place.node())
                 );
                 let events =
                     vec![Witness::new(names, place, Some(term), what), commit.witness(names)];
-                Outcome::Violation { why, events, focus: Focus::idx(commit.idx).and_term(term) }
+                Violation::new(why, events, Focus::idx(commit.idx).and_term(term))
             });
         }
         self.finish(all)
     }
 
-    fn finish(&mut self, all: AllTraces<'_>) -> Outcome {
+    fn finish(&mut self, all: AllTraces<'_>) -> Judgement {
         let AllTraces { cluster, gaps, .. } = all;
         let mut gaps = gaps.clone();
         gaps.extend(&self.faults);
-        if let Some(violation) = self.violations.first(&mut gaps) {
-            return violation;
-        }
-        match cluster.emitted.apply {
-            true => self.unapplied.outcome(&gaps),
-            false => gaps.into_outcome(),
-        }
+        let unapplied = cluster.emitted.apply.then_some(&self.unapplied);
+        Judgement::of([&self.violations].into_iter().chain(unapplied), gaps)
     }
 
     fn unchecked(&self) -> Vec<Clause> {
@@ -169,22 +174,20 @@ fn contradiction(node: NodeIndex, read: &Read, cluster: &Cluster) -> Option<Stri
     })
 }
 
-/// Describes the read's violation of rule 1 or 2, if any.
-fn rule_violation(node: NodeIndex, read: &Read, term: u64, cluster: &Cluster) -> Option<String> {
-    let state = cluster.nodes.get(node)?;
-    let leading = state.leading.filter(|leading| leading.term == term)?;
-    if read.mode != "index" && read.mode != "lease" {
-        return None;
-    }
-    if let Some(first_idx) = leading.first_idx
-        && read.idx.saturating_add(1) < first_idx
-    {
-        return Some(format!(
+/// Describes the violation of rule 1 by a leader's read, if any.
+fn stale_index(read: &Read, Leading { term, first_idx }: Leading) -> Option<String> {
+    let first_idx = first_idx.filter(|first| read.idx.saturating_add(1) < *first)?;
+    matches!(read.mode.as_str(), "index" | "lease").then(|| {
+        format!(
             "at index {}, before it has committed an entry of its term {term}, which begins at \
              index {first_idx}",
             read.idx
-        ));
-    }
+        )
+    })
+}
+
+/// Describes the violation of rule 2 by a leader's read, if any.
+fn unconfirmed(node: NodeIndex, read: &Read, cluster: &Cluster) -> Option<String> {
     let configuration = cluster.in_force(node, read.idx)?;
     // The leader implicitly confirms itself.
     let acks = cluster.set(&read.acks) | 1 << node;

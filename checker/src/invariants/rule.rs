@@ -8,10 +8,12 @@ use protocol::trace::{Fact, TraceEvent};
 use super::cluster::{Cluster, Emitted, Update};
 use super::configuration::{Configuration, Voters};
 use super::coverage::{Clause, Coverage};
-use super::finding::{Focus, Invariant, Outcome, Witness};
+use super::finding::{Focus, Invariant, Witness};
 use super::gaps::Gaps;
+use super::judgement::Judgement;
 use super::place::{NodeIndex, Place};
 use super::stream::Streams;
+use super::violation::Violation;
 
 /// An event of a complete trace, with the cluster's state.
 #[derive(Clone, Copy)]
@@ -48,10 +50,10 @@ impl ObservedFact<'_> {
     }
 
     /// A violation whose only witness is this fact.
-    pub fn violation(&self, why: String) -> Outcome {
+    pub fn violation(&self, why: String) -> Violation {
         let (term, what) = (Some(self.term), self.fact.to_string());
         let events = vec![Witness::new(&self.cluster.names, self.place, term, what)];
-        Outcome::Violation { why, events, focus: Focus { term, idx: self.fact.idx } }
+        Violation::new(why, events, Focus { term, idx: self.fact.idx })
     }
 }
 
@@ -60,8 +62,8 @@ impl ObservedFact<'_> {
 pub(super) struct AllTraces<'a> {
     pub cluster: &'a Cluster,
     pub streams: &'a Streams,
-    /// The gaps, including replay errors if [`Rule::NEEDS_LOGS`] is set. Any gap rules out
-    /// [`Outcome::Valid`], so finish with `Violations::outcome` or `Gaps::into_outcome`.
+    /// The gaps, including replay errors if [`Rule::NEEDS_LOGS`] is set. Any gap rules out a
+    /// valid outcome, so pass them to the [`Judgement`].
     pub gaps: &'a Gaps,
 }
 
@@ -91,7 +93,7 @@ pub(super) trait Rule: Default + Debug {
     /// Called before the cluster evicts the entries below this index.
     fn forget_below(&mut self, _floor: u64, _cluster: &Cluster) {}
 
-    fn finish(&mut self, all: AllTraces<'_>) -> Outcome;
+    fn finish(&mut self, all: AllTraces<'_>) -> Judgement;
 
     /// After [`Rule::finish`]: the clauses that empty optional fields left unchecked.
     fn unchecked(&self) -> Vec<Clause> {
@@ -102,7 +104,7 @@ pub(super) trait Rule: Default + Debug {
     fn fact(&mut self, _stated: ObservedFact<'_>, _coverage: &mut Coverage) {}
 
     /// The outcome for partial traces.
-    fn finish_facts(&mut self, _all: AllTraces<'_>, _coverage: &mut Coverage) -> Outcome {
-        Outcome::Skipped { why: "it needs complete traces".to_owned() }
+    fn finish_facts(&mut self, _all: AllTraces<'_>, _coverage: &mut Coverage) -> Judgement {
+        Judgement::skipped("it needs complete traces")
     }
 }

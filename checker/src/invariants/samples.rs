@@ -14,7 +14,9 @@ use std::collections::BTreeMap;
 
 use protocol::NodeId;
 
-use super::finding::{Finding, Focus, Invariant, Outcome, Witness, list};
+use super::anomaly;
+use super::finding::{Focus, Invariant, Witness, list};
+use super::violation::Violation;
 
 /// Maximum number of terms in memory.
 const TERMS_MAX: usize = 1 << 20;
@@ -45,8 +47,8 @@ pub struct Samples {
     /// sample.
     leaders: BTreeMap<u64, BTreeMap<NodeId, (u64, u32, u64)>>,
     nodes: BTreeMap<NodeId, Node>,
-    /// Of all regressions, the one that reached the lowest value.
-    regression: Option<(u64, Outcome)>,
+    /// The first regression of each value.
+    regressions: Vec<Violation>,
 }
 
 #[derive(Debug, Default)]
@@ -87,22 +89,25 @@ impl Samples {
             reports.0 += 1;
         }
         let values = [sample.term, sample.commit, sample.applied];
-        let names = ["term", "commit index", "applied index"];
-        for ((mark, value), what) in node.marks.iter_mut().zip(values).zip(names) {
+        let rules = [
+            (anomaly::TERM_LOWERED, "term"),
+            (anomaly::COMMIT_LOWERED, "commit index"),
+            (anomaly::APPLIED_LOWERED, "applied index"),
+        ];
+        for ((mark, value), (anomaly, what)) in node.marks.iter_mut().zip(values).zip(rules) {
             if value >= mark.highest {
                 *mark = Watermark { highest: value, below: 0 };
                 continue;
             }
             mark.below += 1;
-            if mark.below == 2 && self.regression.as_ref().is_none_or(|(known, _)| value < *known) {
+            if mark.below == 2 && self.regressions.iter().all(|it| it.anomaly != anomaly) {
                 let why = format!(
                     "{} (incarnation {}) says that its {what} is {value}, after it had said {}",
                     sample.node, sample.incarnation, mark.highest
                 );
                 let what = format!("says that its {what} is {value}");
                 let events = vec![witness(sample, number, what)];
-                let outcome = Outcome::Violation { why, events, focus: Focus::default() };
-                self.regression = Some((value, outcome));
+                self.regressions.push(Violation::new(why, events, Focus::default()).of(anomaly));
             }
         }
     }
@@ -126,36 +131,31 @@ impl Samples {
         self.count
     }
 
-    /// The violations. Samples never yield a valid outcome.
-    pub fn findings(&self) -> Vec<Finding> {
-        let mut findings = Vec::new();
-        let rivals = self.leaders.iter().find_map(|(term, reports)| {
+    /// The first violation of each rule of this invariant. Samples never prove that it holds.
+    pub fn violations(&self, invariant: Invariant) -> Vec<Violation> {
+        match invariant {
+            Invariant::ElectionSafety => Vec::from_iter(self.two_leaders()),
+            Invariant::Monotonicity => self.regressions.clone(),
+            _ => Vec::new(),
+        }
+    }
+
+    fn two_leaders(&self) -> Option<Violation> {
+        let (term, rivals) = self.leaders.iter().find_map(|(term, reports)| {
             let confirmed: Vec<_> = reports.iter().filter(|(_, (count, ..))| *count >= 2).collect();
             (confirmed.len() > 1 && !self.has_several_leaders).then_some((*term, confirmed))
+        })?;
+
+        let events = rivals.iter().map(|(node, (count, incarnation, number))| Witness {
+            node: (*node).clone(),
+            incarnation: *incarnation,
+            seq: *number,
+            term: Some(term),
+            what: format!("says {count} times that it leads term {term}"),
         });
-        if let Some((term, rivals)) = rivals {
-            let events = rivals.iter().map(|(node, (count, incarnation, number))| Witness {
-                node: (*node).clone(),
-                incarnation: *incarnation,
-                seq: *number,
-                term: Some(term),
-                what: format!("says {count} times that it leads term {term}"),
-            });
-            let who = list(rivals.iter().map(|(node, _)| *node));
-            findings.push(Finding {
-                invariant: Invariant::ElectionSafety,
-                outcome: Outcome::Violation {
-                    why: format!("{who} each say that they lead term {term}"),
-                    events: events.collect(),
-                    focus: Focus::term(term),
-                },
-            });
-        }
-        if let Some((_, outcome)) = &self.regression {
-            let (invariant, outcome) = (Invariant::Monotonicity, outcome.clone());
-            findings.push(Finding { invariant, outcome });
-        }
-        findings
+        let who = list(rivals.iter().map(|(node, _)| *node));
+        let why = format!("{who} each say that they lead term {term}");
+        Some(Violation::new(why, events.collect(), Focus::term(term)).of(anomaly::TWO_LEADERS))
     }
 }
 
@@ -179,11 +179,13 @@ mod tests {
             let node = node.into();
             judge.push(&Sample { node, incarnation, leads, term, commit, applied });
         }
-        let why = |finding: Finding| match finding.outcome {
-            Outcome::Violation { why, .. } => format!("{}: {why}", finding.invariant.name()),
-            other => panic!("{other:?}"),
+        let of = |it: Invariant| {
+            judge
+                .violations(it)
+                .into_iter()
+                .map(move |found| format!("{}: {}", it.name(), found.why))
         };
-        judge.findings().into_iter().map(why).collect()
+        Samples::JUDGED.into_iter().flat_map(of).collect()
     }
 
     #[test]
@@ -208,8 +210,13 @@ mod tests {
             let (node, incarnation, leads) = (node.into(), 0, true);
             judge.push(&Sample { node, incarnation, leads, term: 1, commit: 0, applied: 0 });
         }
-        assert_eq!(judge.findings().len(), 1);
-        assert!(judge.with_several_leaders_a_term(true).findings().is_empty());
+        assert_eq!(judge.violations(Invariant::ElectionSafety).len(), 1);
+        assert!(
+            judge
+                .with_several_leaders_a_term(true)
+                .violations(Invariant::ElectionSafety)
+                .is_empty()
+        );
     }
 
     #[test]

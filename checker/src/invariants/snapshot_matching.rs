@@ -25,14 +25,17 @@ use std::collections::BTreeMap;
 
 use protocol::trace::{ChainHash, Snap, Start, TraceKind};
 
+use super::anomaly::{self, Anomaly};
 use super::cluster::Cluster;
 use super::coverage::Clause;
 use super::entry_table::EntryRef;
-use super::finding::{Focus, Invariant, Outcome, Violations, Witness, hash_clause};
+use super::finding::{Focus, Invariant, Witness, hash_clause};
 use super::gaps::{Gaps, describe_place};
+use super::judgement::Judgement;
 use super::node_log::live_tail;
 use super::place::{Names, NodeIndex, Place};
 use super::rule::{AllTraces, Rule, Traced};
+use super::violation::{Violation, Violations};
 
 /// Maximum number of snapshot indexes in memory.
 const SNAPSHOTS_MAX: usize = 1 << 16;
@@ -79,10 +82,14 @@ impl Rule for SnapshotMatching {
                     return;
                 }
 
+                // A snapshot that differs from its own log would differ from all others too.
                 if let Some(why) = differs_from_own(node, snap, cluster) {
                     let why = format!("{}: {why}", event.head.node);
-                    self.violations
-                        .offer(snap.idx, place, || violation(why, snap.idx, place, names));
+                    self.violations.offer(anomaly::UNLIKE_OWN_LOG, snap.idx, place, || {
+                        violation(why, snap.idx, place, names)
+                    });
+                } else {
+                    self.remember(snap, place, cluster);
                 }
 
                 if let Some(applied) = cluster.lags_behind(node, snap.idx)
@@ -94,19 +101,20 @@ impl Rule for SnapshotMatching {
                         event.head.node, snap.idx
                     );
                     let idx = snap.idx;
-                    self.unapplied.offer(idx, place, || violation(why, idx, place, names));
+                    self.unapplied.offer(anomaly::BEYOND_APPLIED, idx, place, || {
+                        violation(why, idx, place, names)
+                    });
                 }
-
-                self.remember(snap, place, cluster);
             }
 
             TraceKind::Start(start) => {
                 self.has_started_from_snapshot |= start.snap_idx > 0;
-                if let Some(why) = discontinuity(start) {
+                if let Some((anomaly, why)) = discontinuity(start) {
                     let why =
                         format!("{} (incarnation {}): {why}", event.head.node, place.incarnation);
                     let idx = start.snap_idx;
-                    self.violations.offer(idx, place, || violation(why, idx, place, names));
+                    self.violations
+                        .offer(anomaly, idx, place, || violation(why, idx, place, names));
                 }
             }
             _ => {}
@@ -123,7 +131,7 @@ impl Rule for SnapshotMatching {
         }
     }
 
-    fn finish(&mut self, all: AllTraces<'_>) -> Outcome {
+    fn finish(&mut self, all: AllTraces<'_>) -> Judgement {
         let AllTraces { cluster, gaps, .. } = all;
         let has_any = cluster.emitted.snapshot || self.has_started_from_snapshot;
         for (&idx, taken) in &self.taken {
@@ -135,13 +143,11 @@ impl Rule for SnapshotMatching {
         gaps.extend(&self.gaps);
         let unapplied = cluster.emitted.apply.then_some(&self.unapplied);
         let violations = [&self.violations].into_iter().chain(unapplied);
-        if let Some(violation) = violations.filter_map(|list| list.first(&mut gaps)).next() {
-            return violation;
+        let found = Vec::from_iter(violations.flat_map(|list| list.firsts(&mut gaps)));
+        if found.is_empty() && !has_any && gaps.count() == 0 {
+            return Judgement::skipped("no snapshot was traced");
         }
-        if !has_any && gaps.count() == 0 {
-            return Outcome::Skipped { why: "no snapshot was traced".to_string() };
-        }
-        gaps.into_outcome()
+        Judgement::new(found, gaps)
     }
 
     fn unchecked(&self) -> Vec<Clause> {
@@ -176,10 +182,10 @@ impl SnapshotMatching {
                 continue;
             }
 
-            let what = if (other.term, other.ch) != (taken.term, taken.ch) {
-                "end with different entries"
+            let (anomaly, what) = if (other.term, other.ch) != (taken.term, taken.ch) {
+                (anomaly::UNLIKE_OTHER_NODE, "end with different entries")
             } else if matches!(both, (Some(a), Some(b)) if a != b) {
-                "hold different states"
+                (anomaly::SNAPSHOT_STATE, "hold different states")
             } else {
                 continue;
             };
@@ -189,10 +195,8 @@ impl SnapshotMatching {
             let why =
                 format!("snapshots of index {} on {} and {} {what}", snap.idx, nodes[0], nodes[1]);
             let events = [other, &taken].map(|it| it.witness(snap.idx, names)).to_vec();
-            self.violations.offer(snap.idx, place, || Outcome::Violation {
-                why,
-                events,
-                focus: Focus::idx(snap.idx),
+            self.violations.offer(anomaly, snap.idx, place, || {
+                Violation::new(why, events, Focus::idx(snap.idx))
             });
         }
 
@@ -205,7 +209,7 @@ impl SnapshotMatching {
         }
         if count >= SNAPSHOTS_MAX {
             self.taken.pop_first();
-            self.gaps.add("too many snapshots to keep in memory".to_string());
+            self.gaps.add_limit("too many snapshots to keep in memory".to_string());
         }
     }
 }
@@ -240,10 +244,12 @@ fn compare(violations: &mut Violations, idx: u64, taken: &Snapshot, cluster: &Cl
                 "applies index {idx}: the entry of term {} with chain hash {}",
                 entry.term, entry.ch
             );
-            violations.offer(idx, taken.place, || Outcome::Violation {
-                why,
-                events: vec![taken.witness(idx, names), Witness::new(names, applied, None, what)],
-                focus: Focus::idx(idx),
+            violations.offer(anomaly::UNLIKE_OTHER_NODE, idx, taken.place, || {
+                Violation::new(
+                    why,
+                    vec![taken.witness(idx, names), Witness::new(names, applied, None, what)],
+                    Focus::idx(idx),
+                )
             });
         }
 
@@ -266,10 +272,8 @@ fn compare(violations: &mut Violations, idx: u64, taken: &Snapshot, cluster: &Cl
                 configuration.describe(names)
             );
             let events = vec![taken.witness(idx, names)];
-            violations.offer(idx, taken.place, || Outcome::Violation {
-                why,
-                events,
-                focus: Focus::idx(idx),
+            violations.offer(anomaly::SNAPSHOT_CONFIGURATION, idx, taken.place, || {
+                Violation::new(why, events, Focus::idx(idx))
             });
         }
     }
@@ -317,7 +321,7 @@ fn differs_from_own(node: NodeIndex, snap: &Snap, cluster: &Cluster) -> Option<S
 }
 
 /// Describes the violation of rule 5, if any.
-fn discontinuity(start: &Start) -> Option<String> {
+fn discontinuity(start: &Start) -> Option<(Anomaly, String)> {
     let Start { snap_idx, snap_term, .. } = start;
     let tail = live_tail(start);
     let first = tail.first()?.0;
@@ -325,23 +329,24 @@ fn discontinuity(start: &Start) -> Option<String> {
         return None;
     }
     if first > snap_idx.saturating_add(1) {
-        return Some(format!(
-            "its snapshot covers index {snap_idx}, and its log begins only at {first}"
-        ));
+        let why =
+            format!("its snapshot covers index {snap_idx}, and its log begins only at {first}");
+        return Some((anomaly::SNAPSHOT_GAP, why));
     }
     let there = tail.iter().find(|entry| entry.0 == *snap_idx)?;
     (there.1 != *snap_term).then(|| {
-        format!(
+        let why = format!(
             "its snapshot ends with an entry of term {snap_term} at index {snap_idx}, but its log \
              holds one of term {} there",
             there.1
-        )
+        );
+        (anomaly::UNLIKE_RECOVERED_LOG, why)
     })
 }
 
-fn violation(why: String, idx: u64, place: Place, names: &Names) -> Outcome {
+fn violation(why: String, idx: u64, place: Place, names: &Names) -> Violation {
     let events = vec![Witness::new(names, place, None, why.clone())];
-    Outcome::Violation { why, events, focus: Focus::idx(idx) }
+    Violation::new(why, events, Focus::idx(idx))
 }
 
 #[cfg(test)]

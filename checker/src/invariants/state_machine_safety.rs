@@ -20,16 +20,18 @@ mod commits;
 
 use std::collections::BTreeMap;
 
-use protocol::NodeId;
 use protocol::trace::{Apply, ChainHash, Head, TraceEvent, TraceKind};
 
+use super::anomaly::{self, Anomaly};
 use super::cluster::{AppliedIndex, Cluster, SKIPPED_MAX};
 use super::coverage::Coverage;
 use super::entry_table::{EntryInfo, EntryRef, InternError};
-use super::finding::{Focus, Outcome, Witness, list};
+use super::finding::{Focus, Witness, list};
 use super::gaps::{Gaps, describe_place};
+use super::judgement::Judgement;
 use super::place::{Names, NodeIndex, Place};
 use super::rule::ObservedFact;
+use super::violation::Violation;
 use super::{NODES_MAX, RECORDS_MAX};
 
 /// An `apply` event.
@@ -49,8 +51,10 @@ pub(super) const EVENTS: &[&str] = &["start", "append", "apply", "snap"];
 pub(super) struct StateMachineSafety {
     /// By index, the applies that disagree on the entry.
     conflicts: BTreeMap<u64, Vec<Applied>>,
-    /// By node, its first out-of-order apply.
-    out_of_order: BTreeMap<NodeIndex, OutOfOrder>,
+    /// By rule, the first apply that is out of sequence.
+    out_of_order: BTreeMap<Anomaly, OutOfOrder>,
+    /// By node and incarnation, the highest applied index from which it went back.
+    rewound_from: BTreeMap<(NodeIndex, u32), u64>,
     /// For each index, the nodes that skipped it. Entries that are known to be commands are not
     /// recorded here.
     skipped: BTreeMap<u64, Vec<Skip>>,
@@ -86,6 +90,14 @@ enum NextIndex {
 }
 
 impl NextIndex {
+    /// The highest index that is known to be applied.
+    fn last(self) -> u64 {
+        match self {
+            NextIndex::After(_, last) => last,
+            NextIndex::Any => 0,
+        }
+    }
+
     fn allows(self, idx: u64) -> bool {
         match self {
             NextIndex::Any => true,
@@ -152,8 +164,8 @@ impl StateMachineSafety {
         self.commits.push(observed, coverage);
     }
 
-    pub fn finish_facts(&self, cluster: &Cluster, gaps: &Gaps) -> Outcome {
-        self.commits.judge(cluster).unwrap_or_else(|| gaps.clone().into_outcome())
+    pub fn finish_facts(&self, cluster: &Cluster, gaps: &Gaps) -> Judgement {
+        Judgement::new(Vec::from_iter(self.commits.judge(cluster)), gaps.clone())
     }
 
     /// Compares committed entries instead of applied ones, for observers that cannot see `apply`.
@@ -212,11 +224,33 @@ impl StateMachineSafety {
         let applied = Applied { ch, entry_term, place, term: Some(head.term) };
         let next = self.next.get(node).filter(|_| !cluster.supply.from_states);
         let next = next.copied().unwrap_or_default();
-        if !next.allows(apply.idx) && !self.may_skip(node, (next, apply.idx, applied), cluster) {
-            self.out_of_order.entry(node).or_insert((next, apply.idx, applied));
+        if !next.allows(apply.idx)
+            && !self.resumes(place, next, apply.idx)
+            && !self.may_skip(node, (next, apply.idx, applied), cluster)
+        {
+            self.report((next, apply.idx, applied));
         }
         self.set_next(node, NextIndex::After(apply.idx, apply.idx));
         self.compare(apply.idx, applied, cluster);
+    }
+
+    /// Whether a node that went back now skips only indexes that it had applied before.
+    fn resumes(&self, place: Place, next: NextIndex, idx: u64) -> bool {
+        let highest = self.rewound_from.get(&(place.node(), place.incarnation));
+        idx > next.last() && highest.is_some_and(|highest| idx - 1 <= *highest)
+    }
+
+    fn report(&mut self, jump: OutOfOrder) {
+        let (next, idx, Applied { place, .. }) = jump;
+        let goes_back = idx <= next.last();
+        if goes_back {
+            let highest = self.rewound_from.entry((place.node(), place.incarnation)).or_default();
+            *highest = next.last().max(*highest);
+        }
+
+        let anomaly = if goes_back { anomaly::OUT_OF_ORDER } else { anomaly::SKIPPED_ENTRY };
+        let first = self.out_of_order.entry(anomaly).or_insert(jump);
+        *first = std::cmp::min_by_key(*first, jump, onset);
     }
 
     fn compare(&mut self, idx: u64, applied: Applied, cluster: &mut Cluster) {
@@ -282,7 +316,7 @@ impl StateMachineSafety {
                 let matches = |slot: u16| entry.is_none_or(|entry| entry.slot == slot);
                 let mut there = cluster.table.at(idx);
                 if there.any(|(slot, it)| matches(slot) && it.applied.is_some()) {
-                    self.out_of_order.entry(node).or_insert(jump);
+                    self.report(jump);
                 } else if entry.is_none() {
                     self.contradictions.add(format!(
                         "{}: index {idx} was not traced as applied, and its entry is unknown",
@@ -293,34 +327,36 @@ impl StateMachineSafety {
         }
     }
 
-    pub fn finish(&mut self, cluster: &Cluster, gaps: &Gaps) -> Outcome {
+    pub fn finish(&mut self, cluster: &Cluster, gaps: &Gaps) -> Judgement {
         self.settle(u64::MAX, cluster);
-        let names = &cluster.names;
+
         // The histories diverge at the lowest index; later conflicts are consequences.
-        if let Some((&idx, conflicts)) = self.conflicts.first_key_value() {
-            return two_entries(idx, conflicts, cluster);
+        let conflict = self.conflicts.first_key_value();
+        let mut found = Vec::from_iter(conflict.map(|(&idx, all)| two_entries(idx, all, cluster)));
+        let mut jumps = Vec::from_iter(&self.out_of_order);
+        jumps.sort_by_key(|(_, jump)| onset(jump));
+        for (&anomaly, &jump) in jumps {
+            found.push(out_of_order(jump, &cluster.names).of(anomaly));
         }
-        let first = self.out_of_order.iter().min_by_key(|&(&node, _)| names.name(node));
-        if let Some((&node, &(next, idx, applied))) = first {
-            return out_of_order(names.name(node), next, idx, applied, names);
-        }
+
         let mut gaps = gaps.clone();
         gaps.extend(&self.contradictions);
         if compares_commits(cluster) {
             gaps.extend(&cluster.contradictions);
-            if gaps.count() == 0 && !(cluster.emitted.commit && cluster.emitted.append) {
-                return Outcome::Skipped { why: "no committed entry was observed".to_owned() };
+            let has_commits = cluster.emitted.commit && cluster.emitted.append;
+            if found.is_empty() && gaps.count() == 0 && !has_commits {
+                return Judgement::skipped("no committed entry was observed");
             }
         } else if !cluster.emitted.apply {
             gaps.add("no `apply` event was traced".to_string());
         }
         if self.evicted > 0 {
-            gaps.add(format!(
+            gaps.add_limit(format!(
                 "indexes up to {} were applied after their eviction from memory",
                 self.evicted
             ));
         }
-        gaps.into_outcome()
+        Judgement::new(found, gaps)
     }
 }
 
@@ -328,7 +364,7 @@ fn compares_commits(cluster: &Cluster) -> bool {
     !cluster.supply.has("apply") || cluster.supply.from_states
 }
 
-fn two_entries(idx: u64, conflicts: &[Applied], cluster: &Cluster) -> Outcome {
+fn two_entries(idx: u64, conflicts: &[Applied], cluster: &Cluster) -> Violation {
     let (verb, participle) = match (compares_commits(cluster), cluster.supply.has("apply")) {
         (false, _) => ("applies", "applied"),
         (true, false) => ("commits", "committed"),
@@ -352,7 +388,7 @@ fn two_entries(idx: u64, conflicts: &[Applied], cluster: &Cluster) -> Outcome {
         .map(|event| format!("{} (incarnation {})", event.node, event.incarnation))
         .collect();
     let why = format!("index {idx} was {participle} with different entries by {}", list(who));
-    Outcome::Violation { why, events, focus: Focus::idx(idx) }
+    Violation::new(why, events, Focus::idx(idx)).of(anomaly::DIFFERENT_ENTRIES)
 }
 
 fn witness(verb: &str, idx: u64, applied: Applied, names: &Names) -> Witness {
@@ -363,24 +399,19 @@ fn witness(verb: &str, idx: u64, applied: Applied, names: &Names) -> Witness {
     Witness::new(names, applied.place, applied.term, what)
 }
 
-fn out_of_order(
-    node: &NodeId,
-    next: NextIndex,
-    idx: u64,
-    applied: Applied,
-    names: &Names,
-) -> Outcome {
-    let last = match next {
-        NextIndex::After(_, last) => last,
-        NextIndex::Any => 0,
-    };
+fn onset((next, _, applied): &OutOfOrder) -> (Option<u64>, u64, Place) {
+    (applied.term, next.last(), applied.place)
+}
+
+fn out_of_order((next, idx, applied): OutOfOrder, names: &Names) -> Violation {
+    let (node, last) = (names.name(applied.place.node()), next.last());
     let how = if idx <= last { "applied again or out of order" } else { "applied after a hole" };
     let why = format!(
         "{node} (incarnation {}) had applied everything up to index {last}; index {idx} is {how}",
         applied.place.incarnation
     );
     let events = vec![witness("applies", idx, applied, names)];
-    Outcome::Violation { why, events, focus: Focus::idx(idx) }
+    Violation::new(why, events, Focus::idx(idx))
 }
 
 #[cfg(test)]

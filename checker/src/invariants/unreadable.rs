@@ -20,6 +20,9 @@ const KINDS: [&str; 13] = [
     "snap", "cfg", "read",
 ];
 
+/// The kinds from which a log is replayed.
+const OF_LOGS: [&str; 6] = ["start", "append", "trunc", "synced", "snap", "cfg"];
+
 #[derive(Debug, Default)]
 pub(super) struct Unreadable(Vec<(&'static str, String)>);
 
@@ -38,7 +41,7 @@ impl Unreadable {
         let at = describe_place(Place::new(node, &event.head), &cluster.names);
         let fault = format!("{at} is a `{kind}` that {}{problem}", TracingFault::UNREADABLE);
         match *kind {
-            "start" | "append" | "trunc" | "synced" | "snap" | "cfg" => {
+            _ if OF_LOGS.contains(kind) => {
                 cluster.contradictions.add_fault(&fault);
                 cluster.invalidate(node);
                 state_machine_safety.invalidate(node);
@@ -57,6 +60,11 @@ impl Unreadable {
             self.0.push((kind, format!("{}{fault}", TracingFault::PREFIX)));
         }
         true
+    }
+
+    /// Whether an event that the invariant reads, or that changes a log, was unreadable.
+    pub fn affects(&self, invariant: Invariant) -> bool {
+        self.0.iter().any(|(kind, _)| OF_LOGS.contains(kind) || events_of(invariant).contains(kind))
     }
 
     /// Makes a valid outcome unknown if the invariant reads a kind of event that was unreadable.

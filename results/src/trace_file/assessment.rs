@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use checker::invariants::{
-    Coverage, Finding, Invariant, Invariants, Outcome, Supply, Timing, TimingMeter, TraceItem,
-    Witness,
+    Coverage, Extent, Finding, Invariant, Invariants, Judgement, Outcome, Supply, Timing,
+    TimingMeter, TraceItem, Violation, Witness,
 };
 use protocol::NodeId;
 
@@ -21,7 +21,7 @@ use crate::{Error, RunDir};
 pub struct Assessment {
     /// For each invariant, the most severe finding of any group.
     pub findings: Vec<GroupFinding>,
-    /// Violations in groups other than those that `findings` reports.
+    /// The further violations: the first of each rule in each group.
     pub others: Vec<GroupFinding>,
     /// Protocol timings; `None` if no complete trace shows a leader.
     pub timing: Option<Timing>,
@@ -40,21 +40,66 @@ pub struct GroupFinding {
     pub finding: Finding,
     /// The index and name of the Raft group; `None` for ungrouped traces.
     pub group: Option<(usize, String)>,
+    /// The violation of `finding`, with its rule and nodes.
+    pub violation: Option<Violation>,
+    /// How far the invariant was examined. In [`Assessment::findings`], this covers all groups.
+    pub extent: Extent,
 }
 
 impl GroupFinding {
-    fn new(mut finding: Finding, group: Option<(usize, &String)>, supply: &Supply) -> GroupFinding {
-        let texts = match &mut finding.outcome {
-            Outcome::Violation { why, .. } => std::slice::from_mut(why),
-            Outcome::Unknown { gaps } => gaps.as_mut_slice(),
-            _ => &mut [],
-        };
-        if let Some((_, name)) = group {
-            for text in texts.iter_mut().filter(|text| supply.gap.as_ref() != Some(text)) {
-                *text = format!("group {}: {text}", name.escape_debug());
+    /// One for each violation, or else one for the outcome.
+    fn all(
+        invariant: Invariant,
+        judgement: Judgement,
+        group: Option<(usize, &String)>,
+        supply: &Supply,
+    ) -> Vec<GroupFinding> {
+        let Judgement { mut outcome, mut violations, mut extent, .. } = judgement;
+        let prefix = group.map(|(_, name)| format!("group {}: ", name.escape_debug()));
+        let prefix = prefix.unwrap_or_default();
+        violations.iter_mut().for_each(|it| it.why.insert_str(0, &prefix));
+
+        if let Outcome::Unknown { gaps } = &mut outcome {
+            // All groups share the gap of the supply. A group with a violation judges its effect.
+            if group.is_some() && gaps == supply.gap.as_slice() {
+                extent = Extent::UpToDivergence;
             }
+            let own = gaps.iter_mut().filter(|gap| supply.gap.as_ref() != Some(gap));
+            own.for_each(|gap| gap.insert_str(0, &prefix));
         }
-        GroupFinding { finding, group: group.map(|(index, name)| (index, name.clone())) }
+
+        let new = |outcome, violation| GroupFinding {
+            finding: Finding { invariant, outcome },
+            group: group.map(|(index, name)| (index, name.clone())),
+            violation,
+            extent,
+        };
+        if violations.is_empty() {
+            return vec![new(outcome, None)];
+        }
+        violations.into_iter().map(|it| new(it.outcome(), Some(it))).collect()
+    }
+
+    /// The events around each finding, from its group's traces; none unless it is a violation.
+    ///
+    /// # Errors
+    /// [`Error::Io`] if an existing file cannot be read.
+    pub fn stories(
+        all: &[GroupFinding],
+        run: &RunDir,
+        manifest: &impl AsRunManifest,
+        should_stop: &dyn Fn() -> bool,
+    ) -> Result<Vec<Vec<Witness>>, Error> {
+        let mut stories = vec![Vec::new(); all.len()];
+        for group in all.iter().map(GroupFinding::index).collect::<BTreeSet<_>>() {
+            let own = all.iter().zip(&mut stories).filter(|(it, _)| it.index() == group);
+            let (findings, slots): (Vec<_>, Vec<_>) =
+                own.map(|(it, slot)| (it.finding.clone(), slot)).unzip();
+            let witnesses =
+                stories_until(&traces_of(run, group), manifest, &findings, should_stop)?;
+            slots.into_iter().zip(witnesses).for_each(|(slot, story)| *slot = story);
+        }
+        Ok(stories)
     }
 
     fn index(&self) -> Option<usize> {
@@ -75,22 +120,29 @@ impl Assessment {
     fn uniform(outcome: &Outcome) -> Assessment {
         let findings =
             Invariant::ALL.map(|invariant| Finding { invariant, outcome: outcome.clone() });
-        let findings = findings.map(|finding| GroupFinding { finding, group: None });
+        let is_unknown = matches!(outcome, Outcome::Unknown { .. });
+        let extent = if is_unknown { Extent::Partial } else { Extent::Whole };
+        let findings =
+            findings.map(|finding| GroupFinding { finding, group: None, violation: None, extent });
         Assessment { findings: findings.into(), ..Assessment::default() }
     }
 
     fn add(&mut self, found: GroupFinding) {
-        match self.findings.iter_mut().find(|it| it.finding.invariant == found.finding.invariant) {
-            Some(known) if known.severity() < found.severity() => *known = found,
-            Some(_) if matches!(found.finding.outcome, Outcome::Violation { .. }) => {
-                self.others.push(found);
-            }
-            Some(_) => {}
-            None => self.findings.push(found),
+        let invariant = found.finding.invariant;
+        let Some(known) = self.findings.iter_mut().find(|it| it.finding.invariant == invariant)
+        else {
+            return self.findings.push(found);
+        };
+
+        known.extent = known.extent.max(found.extent);
+        if known.severity() < found.severity() {
+            *known = GroupFinding { extent: known.extent, ..found };
+        } else if found.violation.is_some() {
+            self.others.push(found);
         }
     }
 
-    /// The events around each finding, from its group's traces; none unless it is a violation.
+    /// [`GroupFinding::stories`] of `findings`.
     ///
     /// # Errors
     /// [`Error::Io`] if an existing file cannot be read.
@@ -100,16 +152,7 @@ impl Assessment {
         manifest: &impl AsRunManifest,
         should_stop: &dyn Fn() -> bool,
     ) -> Result<Vec<Vec<Witness>>, Error> {
-        let mut stories = vec![Vec::new(); self.findings.len()];
-        for group in self.findings.iter().map(GroupFinding::index).collect::<BTreeSet<_>>() {
-            let own = self.findings.iter().zip(&mut stories).filter(|(it, _)| it.index() == group);
-            let (findings, slots): (Vec<_>, Vec<_>) =
-                own.map(|(it, slot)| (it.finding.clone(), slot)).unzip();
-            let witnesses =
-                stories_until(&traces_of(run, group), manifest, &findings, should_stop)?;
-            slots.into_iter().zip(witnesses).for_each(|(slot, story)| *slot = story);
-        }
-        Ok(stories)
+        GroupFinding::stories(&self.findings, run, manifest, should_stop)
     }
 }
 
@@ -206,7 +249,7 @@ fn judge(
                     TraceItem::Event(event) if supply.has(event.kind.name()) => {
                         counts |= !matches!(event.kind.name(), "start" | "fresh" | "assert");
                         meter.push(event);
-                        reach.push(event);
+                        reach.push(group.map(|it| it.0), event);
                     }
                     TraceItem::Gap { .. } => counts |= supply.is_partial(),
                     _ => {}
@@ -216,10 +259,12 @@ fn judge(
         )?;
 
         if counts {
-            let (findings, covered) = invariants.finish_with_coverage();
-            findings
-                .into_iter()
-                .for_each(|it| assessment.add(GroupFinding::new(it, group, supply)));
+            let (judgements, covered) = invariants.judge();
+            for (invariant, judgement) in Invariant::ALL.into_iter().zip(judgements) {
+                for found in GroupFinding::all(invariant, judgement, group, supply) {
+                    assessment.add(found);
+                }
+            }
             assessment.timing = assessment.timing.or(meter.finish());
             coverage.extend(&covered);
         }
@@ -327,5 +372,77 @@ mod tests {
         let steps = timeline::of_run(&shown_group(&run, []).0, Detail::Outline);
         let steps: Vec<_> = steps.into_iter().map(|step| step.text).collect();
         assert_eq!(steps, ["n1 leads term 7", "n2 leads term 7"]);
+    }
+
+    /// The node, term and second of a `leader` event.
+    type Election = (&'static str, u64, u64);
+
+    /// Judges two groups. From second 3 on, `status` shows n1 as the leader of term 3.
+    fn elections(groups: [&[Election]; 2]) -> Assessment {
+        let temp = tempfile::tempdir().unwrap();
+        let run = RunDir::create(temp.path(), 0, || 1).unwrap();
+        let mut manifest = crate::manifest::tests::sample();
+        manifest.nodes = vec!["n1".into(), "n2".into()];
+        manifest.outcome = crate::manifest::RunOutcome::Completed;
+        (manifest.traces, manifest.observed, manifest.status_is_a_hint) = (true, true, false);
+        let observed = Observed {
+            complete: true,
+            supplies: [("leader".to_owned(), Durability::Early)].into(),
+            groups: ["meta", "stream"].map(str::to_owned).into(),
+            ..Observed::default()
+        };
+        observed.write(&run).unwrap();
+
+        for (group, elections) in groups.into_iter().enumerate() {
+            for node in &manifest.nodes {
+                let own = elections.iter().filter(|(leader, ..)| *leader == node.as_str());
+                let lines = own.zip(0..).map(|((_, term, second), seq)| {
+                    // Term 0 stands for a lost event.
+                    let seq = seq + u64::from(*term == 0);
+                    json!({"v": 1, "node": node, "inc": 2, "seq": seq, "term": term,
+                           "t_ns": second * 1_000_000_000, "ev": "leader"})
+                });
+                let run = run.of_group(group);
+                fs::create_dir_all(run.trace_dir(node)).unwrap();
+                fs::write(run.node_trace(node, 2), jsonl(lines)).unwrap();
+            }
+        }
+
+        let samples = (3..9_u64).map(|second| {
+            json!({"v": 1, "time": second * 1_000_000_000, "node": "n1", "incarnation": 2,
+                   "role": "leader", "term": 3, "commit": 0, "applied": 0})
+        });
+        fs::write(run.statuses(), jsonl(samples)).unwrap();
+        assess(&run, &manifest, &|| false).unwrap()
+    }
+
+    fn jsonl(lines: impl Iterator<Item = serde_json::Value>) -> String {
+        lines.map(|line| line.to_string() + "\n").collect()
+    }
+
+    #[test]
+    fn the_terms_of_another_group_do_not_hide_a_missing_end() {
+        let whole = [("n1", 1, 1), ("n1", 3, 3)];
+        let others: [&[Election]; 3] =
+            [&[("n1", 3, 1), ("n1", 7, 2)], &[("n2", 3, 1)], &[("n1", 1, 1)]];
+        for other in others {
+            let outcome = |meta| elections([meta, other]).findings.remove(0).finding.outcome;
+            assert_eq!(outcome(&whole), Outcome::Valid);
+
+            let Outcome::Unknown { gaps } = outcome(&whole[..1]) else { panic!("{other:?}") };
+            assert!(gaps[0].contains("its trace ends at term 1"), "{gaps:?}");
+        }
+    }
+
+    #[test]
+    fn an_undecided_group_makes_the_violations_of_another_partial() {
+        let violated = [("n1", 3, 3), ("n2", 3, 3)];
+        for (term, extent) in [(1, Extent::Whole), (0, Extent::Partial)] {
+            let other = [("n2", term, 1)];
+            for groups in [[&violated[..], &other], [&other, &violated]] {
+                let found = elections(groups).findings.remove(0);
+                assert_eq!((found.violation.is_some(), found.extent), (true, extent));
+            }
+        }
     }
 }

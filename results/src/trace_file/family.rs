@@ -77,7 +77,7 @@ pub fn read_family(
             match trace.next()? {
                 None => break,
                 Some(TraceItem::Event(event)) => {
-                    reach.push(&event);
+                    reach.push(None, &event);
                     let object = trace.object.take().unwrap_or_default();
                     if !traces.push(Event::new(event.head, object)) {
                         break;

@@ -3,6 +3,9 @@
 //! Sequence numbers show a hole in a trace, but not a missing end. A reply to `status` may precede
 //! the event for the same state, and a kill may come in between. One sample beyond a trace
 //! therefore proves nothing: the node must stay ahead of it.
+//!
+//! `status` does not say which Raft group it describes, so any group's trace may account for a
+//! sample. The exception is a group that stays ahead of the samples, and so cannot be their subject.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,20 +23,23 @@ const GRACE_NS: u64 = 500_000_000;
 /// many different states beyond its trace.
 const STATES_MIN: usize = 3;
 
-/// How far each trace gets, over all Raft groups.
+/// The index of a Raft group; `None` for ungrouped traces.
+type Group = Option<usize>;
+
+/// How far each trace gets.
 #[derive(Default)]
 pub(super) struct Reach {
     nodes: BTreeMap<NodeId, NodeReach>,
     /// Whether there is a `hard` event, which every change of the term requires.
     traces_terms: bool,
     traces_commits: bool,
-    /// The terms of the `leader` events.
-    led: BTreeSet<u64>,
+    /// By term, the groups with a `leader` event.
+    led: BTreeMap<u64, BTreeSet<Group>>,
 }
 
 #[derive(Default)]
 struct NodeReach {
-    incarnations: BTreeMap<u32, Extent>,
+    incarnations: BTreeMap<u32, BTreeMap<Group, Progress>>,
     /// The terms of all its events.
     terms: BTreeSet<u64>,
     last_event_ns: i64,
@@ -47,6 +53,37 @@ struct Extent {
     last: u64,
 }
 
+impl Extent {
+    fn union(self, other: Extent) -> Extent {
+        Extent {
+            term: self.term.max(other.term),
+            commit: self.commit.max(other.commit),
+            last: self.last.max(other.last),
+        }
+    }
+}
+
+/// The trace of one group in one incarnation.
+#[derive(Default)]
+struct Progress {
+    end: Extent,
+    /// Its extent after each interval of [`GRACE_NS`] with an event. Only observers write groups,
+    /// and they share the clock of the samples.
+    by_interval: BTreeMap<u64, Extent>,
+}
+
+impl Progress {
+    /// Whether the trace had passed the sample's state before the sample was taken.
+    fn is_ahead_of(&self, sample: &StatusRecord, compares_commits: bool) -> bool {
+        let Some((_, traced)) = self.by_interval.range(..sample.time / GRACE_NS).next_back() else {
+            return false;
+        };
+        // 0 means unknown, and `status` may count its indexes from 0.
+        let has_later_commit = (1..traced.commit.saturating_sub(1)).contains(&sample.commit);
+        (1..traced.term).contains(&sample.term) || compares_commits && has_later_commit
+    }
+}
+
 /// A trace that lacks its end.
 pub(super) struct Lag {
     pub node: NodeId,
@@ -55,10 +92,12 @@ pub(super) struct Lag {
 }
 
 impl Reach {
-    pub fn push(&mut self, TraceEvent { head, kind }: &TraceEvent) {
+    pub fn push(&mut self, group: Group, TraceEvent { head, kind }: &TraceEvent) {
         self.traces_terms |= kind.name() == "hard";
         self.traces_commits |= matches!(kind.name(), "append" | "commit");
-        self.led.extend((kind.name() == "leader").then_some(head.term));
+        if kind.name() == "leader" {
+            self.led.entry(head.term).or_default().insert(group);
+        }
         let (commit, last) = match kind {
             TraceKind::Start(start) => (start.commit.max(start.snap_idx), start.last),
             TraceKind::Commit(commit) => (commit.idx, 0),
@@ -70,12 +109,14 @@ impl Reach {
         let Head { node, inc, term, t_ns, .. } = head;
         let node = self.nodes.entry(node.clone()).or_default();
         node.terms.insert(*term);
-        node.last_event_ns = *t_ns;
+        // The groups are read one after another.
+        node.last_event_ns = if group.is_some() { node.last_event_ns.max(*t_ns) } else { *t_ns };
 
-        let extent = node.incarnations.entry(*inc).or_default();
-        extent.term = extent.term.max(*term);
-        extent.commit = extent.commit.max(commit);
-        extent.last = extent.last.max(last).max(commit);
+        let progress = node.incarnations.entry(*inc).or_default().entry(group).or_default();
+        progress.end = progress.end.union(Extent { term: *term, commit, last: last.max(commit) });
+        if group.is_some() {
+            progress.by_interval.insert(t_ns.unsigned_abs() / GRACE_NS, progress.end);
+        }
     }
 
     /// The time of each node's last event.
@@ -123,14 +164,16 @@ impl Reach {
                 && raft.is_none_or(|it| !it.from_states);
             let complete = raft.filter(|it| !it.is_partial() && !is_obscured);
 
-            let extent = self.nodes.get(node).and_then(|it| it.incarnations.get(&incarnation));
+            let groups = self.nodes.get(node).and_then(|it| it.incarnations.get(&incarnation));
+            let subjects = groups.map(|it| samples.subjects(it, shares_terms)).unwrap_or_default();
+            let extent = subjects.values().copied().reduce(Extent::union);
             let of_states = complete
                 .zip(extent)
-                .and_then(|(supply, extent)| self.missing_state(&samples, *extent, supply));
+                .and_then(|(supply, extent)| self.missing_state(&samples, extent, supply));
             let reports_leaders =
                 raft.is_none_or(|it| it.has("leader")) && has_elections && !is_obscured;
             let what = of_states
-                .or_else(|| self.missing_term(&samples, extent).filter(|_| reports_leaders))?;
+                .or_else(|| self.missing_term(&samples, &subjects).filter(|_| reports_leaders))?;
             Some(Lag { node: node.clone(), incarnation, what })
         })
     }
@@ -156,13 +199,18 @@ impl Reach {
 
     /// Even a partial trace has each term that its node leads. A deposed leader may report its old
     /// role with its successor's term.
-    fn missing_term(&self, samples: &Samples<'_>, extent: Option<&Extent>) -> Option<String> {
-        let traced = extent.map_or(0, |it| it.term);
-        let leading = samples
-            .all
-            .iter()
-            .copied()
-            .filter(|it| it.role == "leader" && !self.led.contains(&it.term));
+    fn missing_term(
+        &self,
+        samples: &Samples<'_>,
+        subjects: &BTreeMap<Group, Extent>,
+    ) -> Option<String> {
+        let traced = subjects.values().map(|it| it.term).max().unwrap_or(0);
+        let is_led = |term| {
+            let mut groups = self.led.get(&term).into_iter().flatten();
+            groups.any(|group| group.is_none() || subjects.contains_key(group))
+        };
+        let leading =
+            samples.all.iter().copied().filter(|it| it.role == "leader" && !is_led(it.term));
         Samples { all: leading.collect(), states_min: 1 }.beyond("term", traced, |it| it.term)
     }
 }
@@ -174,6 +222,34 @@ struct Samples<'a> {
 }
 
 impl Samples<'_> {
+    /// The groups that the samples may describe, and the ends of their traces.
+    fn subjects(
+        &self,
+        groups: &BTreeMap<Group, Progress>,
+        compares_commits: bool,
+    ) -> BTreeMap<Group, Extent> {
+        let mut subjects = BTreeMap::new();
+        for (group, progress) in groups {
+            if !self.stay_behind(progress, compares_commits) {
+                subjects.insert(*group, progress.end);
+            }
+        }
+
+        // If no active group remains, the samples are merely stale.
+        if subjects.values().all(|it| it.term == 0) {
+            subjects.extend(groups.iter().map(|(group, progress)| (*group, progress.end)));
+        }
+        subjects
+    }
+
+    /// Whether the samples of the last [`GRACE_NS`] are all behind this trace.
+    fn stay_behind(&self, progress: &Progress, compares_commits: bool) -> bool {
+        let end = self.all.last().map_or(0, |it| it.time);
+        let latest = self.all.iter().rev();
+        let mut behind = latest.take_while(|it| progress.is_ahead_of(it, compares_commits));
+        behind.any(|it| end.saturating_sub(it.time) >= GRACE_NS)
+    }
+
     /// Describes the samples in which a field exceeds `traced`, if they are evidence.
     fn beyond(&self, name: &str, traced: u64, field: fn(&StatusRecord) -> u64) -> Option<String> {
         let ahead = Vec::from_iter(self.all.iter().filter(|it| field(it) > traced));

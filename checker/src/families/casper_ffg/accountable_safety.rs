@@ -13,10 +13,10 @@ use std::fmt::Write as _;
 
 use protocol::NodeId;
 
-use super::slashing_conditions::{Offence, offence};
+use super::slashing_conditions::{Offence, offences};
 use super::tree::{Conflict, conflict};
 use super::votes::Votes;
-use crate::families::{Malformed, Property, Traces, Violation};
+use crate::families::{Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "accountable-safety",
@@ -35,13 +35,16 @@ pub(super) struct Conviction<'a> {
     total: u64,
 }
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     if !traces.is_complete() || !traces.has("attest") {
-        return Ok(None);
+        return Ok(());
     }
-    let Some(conflict) = conflict(traces)? else { return Ok(None) };
+    let Some(conflict) = conflict(traces)? else { return Ok(()) };
     let conviction = Conviction::of(traces)?;
-    Ok((conviction.stake < conviction.total.div_ceil(3)).then(|| conviction.report(conflict)))
+    if conviction.stake < conviction.total.div_ceil(3) {
+        found.add(conviction.report(conflict));
+    }
+    Ok(())
 }
 
 impl<'a> Conviction<'a> {
@@ -50,7 +53,7 @@ impl<'a> Conviction<'a> {
         let mut culprits = Vec::new();
         for member in traces.members() {
             let own = traces.of_all("attest").filter(|it| traces.identity(&it.head.node) == member);
-            culprits.extend(offence(own)?.map(|offence| (member, offence)));
+            culprits.extend(offences(own)?.into_iter().next().map(|offence| (member, offence)));
         }
         let stake = votes.stake(culprits.iter().map(|it| it.0));
         Ok(Conviction { culprits, stake, total: votes.total })

@@ -10,7 +10,7 @@
 
 use super::accountable_safety::Conviction;
 use super::tree::conflict;
-use crate::families::{Malformed, Property, Traces, Violation};
+use crate::families::{Found, Malformed, Property, Traces};
 
 pub(super) const PROPERTY: Property = Property {
     name: "checkpoint-agreement",
@@ -21,7 +21,8 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
-    let Some(conflict) = conflict(traces)? else { return Ok(None) };
-    Ok(Some(Conviction::of(traces)?.report(conflict)))
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
+    let Some(conflict) = conflict(traces)? else { return Ok(()) };
+    found.add(Conviction::of(traces)?.report(conflict));
+    Ok(())
 }

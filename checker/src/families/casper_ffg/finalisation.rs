@@ -12,7 +12,7 @@ use rustc_hash::FxHashSet;
 use super::justification::Links;
 use super::tree::Link;
 use crate::families::event::clipped;
-use crate::families::{Malformed, Property, Traces, Violation};
+use crate::families::{Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "finalisation",
@@ -24,9 +24,9 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     if !traces.has("attest") {
-        return Ok(None);
+        return Ok(());
     }
     let links = Links::of(traces)?;
     let knows_all = traces.is_complete() && traces.has("finalise");
@@ -38,12 +38,12 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
                 let Link { source, target } = Link::of(event)?;
                 let flaw = match source.epoch.checked_add(1) == Some(target.epoch) {
                     true => links.flaw(event)?,
-                    false => Some("that is not its direct child".to_owned()),
+                    false => Some(("no direct child", "that is not its direct child".to_owned())),
                 };
-                if let Some(flaw) = flaw {
+                if let Some((rule, flaw)) = flaw {
                     let why =
                         format!("{node} finalised {source} by the link to {target}, but {flaw}");
-                    return Ok(Some(Violation::new(why, [event])));
+                    found.add(Violation::new(why, [event]).of(rule));
                 }
                 let mut block = source.block;
                 while finalised.insert(block) {
@@ -55,10 +55,10 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
                 let block = event.text("value")?;
                 if !finalised.contains(block) {
                     let why = format!("{node} decided {} before it was finalised", clipped(block));
-                    return Ok(Some(Violation::new(why, [event])));
+                    found.add(Violation::new(why, [event]).of("decided early"));
                 }
             }
         }
     }
-    Ok(None)
+    Ok(())
 }

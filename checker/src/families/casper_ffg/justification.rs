@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use super::tree::{Checkpoint, Link, Tree};
 use super::votes::Votes;
-use crate::families::{Event, Malformed, Property, Traces, Violation};
+use crate::families::{Event, Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "justification",
@@ -33,28 +33,35 @@ pub(super) struct Links<'a> {
     justified: Option<BTreeSet<Checkpoint<'a>>>,
 }
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     if !traces.has("attest") {
-        return Ok(None);
+        return Ok(());
     }
     let links = Links::of(traces)?;
+
+    // Building on a checkpoint that was wrongly justified is no second mistake.
+    let mut reported = BTreeSet::new();
     for event in traces.of_correct("justify") {
-        if let Some(flaw) = links.flaw(event)? {
-            let (node, Link { source, target }) = (&event.head.node, Link::of(event)?);
+        let Some((rule, flaw)) = links.flaw(event)? else { continue };
+        let (node, Link { source, target }) = (&event.head.node, Link::of(event)?);
+        if rule != UNJUSTIFIED_SOURCE || !reported.contains(&source) {
             let why = format!("{node} justified {target} by the link from {source}, but {flaw}");
-            return Ok(Some(Violation::new(why, [event])));
+            found.add(Violation::new(why, [event]).of(rule));
         }
+        reported.insert(target);
     }
+
     for event in traces.of_correct("attest") {
         let link = Link::of(event)?;
-        if links.is_unjustified(link.source) {
+        if links.is_unjustified(link.source) && !reported.contains(&link.source) {
             let why = format!("{} voted for {link}, but {UNJUSTIFIED}", event.head.node);
-            return Ok(Some(Violation::new(why, [event])));
+            found.add(Violation::new(why, [event]).of("unjustified vote"));
         }
     }
-    Ok(None)
+    Ok(())
 }
 
+const UNJUSTIFIED_SOURCE: &str = "unjustified source";
 const UNJUSTIFIED: &str = "no votes justify the source";
 
 impl<'a> Links<'a> {
@@ -65,14 +72,14 @@ impl<'a> Links<'a> {
     }
 
     /// Explains why the event's link does not justify its target; `None` if it does.
-    pub fn flaw(&self, event: &'a Event) -> Result<Option<String>, Malformed> {
+    pub fn flaw(&self, event: &'a Event) -> Result<Option<(&'static str, String)>, Malformed> {
         let Link { source, target } = Link::of(event)?;
         Ok(if let Some(shortfall) = self.votes.shortfall(event)? {
             Some(shortfall)
         } else if self.is_unjustified(source) {
-            Some(UNJUSTIFIED.to_owned())
+            Some((UNJUSTIFIED_SOURCE, UNJUSTIFIED.to_owned()))
         } else if source.epoch >= target.epoch || !self.tree.descends(target, source, event)? {
-            Some("the source is no ancestor of the target".to_owned())
+            Some(("no ancestor", "the source is no ancestor of the target".to_owned()))
         } else {
             None
         })

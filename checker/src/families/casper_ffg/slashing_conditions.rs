@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::tree::Link;
-use crate::families::{Event, Malformed, Property, Traces, Violation};
+use crate::families::{Event, Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "slashing-conditions",
@@ -29,23 +29,24 @@ pub(super) struct Offence<'a> {
     pub events: [&'a Event; 2],
 }
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     for trace in traces.correct() {
-        if let Some(offence) = offence(trace.iter().filter(|it| it.name() == "attest"))? {
+        for offence in offences(trace.iter().filter(|it| it.name() == "attest"))? {
             let why = format!("{} cast {offence}", offence.events[0].head.node);
-            return Ok(Some(Violation::new(why, offence.events)));
+            found.add(Violation::new(why, offence.events).of(offence.kind()));
         }
     }
-    Ok(None)
+    Ok(())
 }
 
-/// The first offence among the votes of one validator.
-pub(super) fn offence<'a>(
+/// The first offence of each kind among the votes of one validator.
+pub(super) fn offences<'a>(
     votes: impl Iterator<Item = &'a Event>,
-) -> Result<Option<Offence<'a>>, Malformed> {
+) -> Result<Vec<Offence<'a>>, Malformed> {
     // Among votes without an offence, a higher target never has a lower source. A new vote
     // therefore needs comparing only with the votes for the nearest targets below and above.
     let mut by_target: BTreeMap<u64, (Link<'a>, &'a Event)> = BTreeMap::new();
+    let mut firsts: Vec<Offence<'a>> = Vec::new();
     for event in votes {
         let link = Link::of(event)?;
         let (source, target) = (link.source.epoch, link.target.epoch);
@@ -59,18 +60,29 @@ pub(super) fn offence<'a>(
                 inner.or(higher.filter(|it| it.0.source.epoch < source))
             }
         };
-        if let Some(&(other, earlier)) = conflicting {
-            return Ok(Some(Offence { links: [other, link], events: [earlier, event] }));
+        let Some(&(other, earlier)) = conflicting else {
+            by_target.insert(target, (link, event));
+            continue;
+        };
+
+        let offence = Offence { links: [other, link], events: [earlier, event] };
+        if firsts.iter().all(|it| it.kind() != offence.kind()) {
+            firsts.push(offence);
         }
-        by_target.insert(target, (link, event));
     }
-    Ok(None)
+    Ok(firsts)
+}
+
+impl Offence<'_> {
+    fn kind(&self) -> &'static str {
+        let [one, other] = self.links;
+        if one.target.epoch == other.target.epoch { "double vote" } else { "surround vote" }
+    }
 }
 
 impl fmt::Display for Offence<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [one, other] = self.links;
-        let kind = if one.target.epoch == other.target.epoch { "double" } else { "surround" };
-        write!(f, "a {kind} vote: {one} and {other}")
+        write!(f, "a {}: {one} and {other}", self.kind())
     }
 }

@@ -7,6 +7,7 @@ use protocol::NodeId;
 
 use super::tree::{Checkpoint, Link};
 use super::two_thirds;
+use crate::families::found::{NO_QUORUM, VOTE_NOT_CAST};
 use crate::families::{Event, Malformed, Traces};
 use crate::invariants::list;
 
@@ -65,7 +66,7 @@ impl<'a> Votes<'a> {
 
     /// Explains why the link of a `justify` or `finalise` lacks a supermajority; `None` unless the
     /// traces prove that it lacks one.
-    pub fn shortfall(&self, event: &'a Event) -> Result<Option<String>, Malformed> {
+    pub fn shortfall(&self, event: &'a Event) -> Result<Option<(&'static str, String)>, Malformed> {
         let voters = self.links.get(&Link::of(event)?).into_iter().flatten();
         let voters: BTreeSet<NodeId> = voters.copied().cloned().collect();
         let is_complete = self.traces.is_complete();
@@ -77,11 +78,13 @@ impl<'a> Votes<'a> {
         let (stake, needed, total) = (self.stake(&signers), two_thirds(self.total), self.total);
         Ok(if stake < needed {
             let signers = list(&signers);
-            Some(format!(
+            let flaw = format!(
                 "its votes ({signers}) have {stake} of {total} stake, and it needs {needed}"
-            ))
+            );
+            Some((NO_QUORUM, flaw))
         } else if is_complete && !signers.is_subset(&voters) {
-            Some(format!("{} cast no such vote", list(signers.difference(&voters))))
+            let flaw = format!("{} cast no such vote", list(signers.difference(&voters)));
+            Some((VOTE_NOT_CAST, flaw))
         } else {
             None
         })

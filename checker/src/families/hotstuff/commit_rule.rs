@@ -13,7 +13,7 @@ use rustc_hash::FxHashSet;
 use super::Phase;
 use super::tree::Tree;
 use crate::families::event::clipped;
-use crate::families::{Event, Malformed, Property, Traces, Violation};
+use crate::families::{Event, Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "commit-rule",
@@ -25,9 +25,9 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     if !traces.is_complete() || !traces.has("qc") || !traces.has("block") {
-        return Ok(None);
+        return Ok(());
     }
     let tree = Tree::of(traces)?;
     for trace in traces.correct() {
@@ -51,11 +51,11 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
                     clipped(event.text("value")?),
                     event.number("slot")?,
                 );
-                return Ok(Some(Violation::new(why, [event].into_iter().chain(last_qc))));
+                found.add(Violation::new(why, [event].into_iter().chain(last_qc)));
             }
         }
     }
-    Ok(None)
+    Ok(())
 }
 
 /// Adds the blocks that a QC commits.

@@ -15,7 +15,8 @@ use rustc_hash::FxHashSet;
 use super::Phase;
 use super::tree::Tree;
 use crate::families::event::clipped;
-use crate::families::{Event, Malformed, Property, Traces, Violation};
+use crate::families::found::restart_rule;
+use crate::families::{Event, Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "locking-rule",
@@ -35,14 +36,14 @@ struct Lock<'a> {
     vote: &'a Event,
 }
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     if !traces.has("block") {
-        return Ok(None);
+        return Ok(());
     }
     let tree = Tree::of(traces)?;
     for trace in traces.correct() {
         let mut lock: Option<Lock<'_>> = None;
-        let mut cast = FxHashSet::default();
+        let (mut cast, mut broken) = (FxHashSet::default(), Vec::new());
         for vote in trace.iter().filter(|it| it.name() == "phase_vote") {
             let (view, phase, block) = (vote.head.term, Phase::of(vote)?, vote.text("block")?);
             if !cast.insert((view, phase, block)) {
@@ -50,8 +51,13 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
             }
             if let (Phase::Generic | Phase::Prepare, Some(lock)) = (phase, lock) {
                 let justify_view = tree.link(block, vote)?.map(|link| link.justify_view);
-                if justify_view <= Some(lock.view) && !tree.extends(block, lock.block, vote)? {
-                    return Ok(Some(violation(vote, block, justify_view, lock)));
+                let rule = restart_rule(lock.vote, vote);
+                if justify_view <= Some(lock.view)
+                    && !broken.contains(&rule)
+                    && !tree.extends(block, lock.block, vote)?
+                {
+                    broken.push(rule);
+                    found.add(violation(vote, block, justify_view, lock).of(rule));
                 }
             }
             let locked = match phase {
@@ -66,7 +72,7 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
             }
         }
     }
-    Ok(None)
+    Ok(())
 }
 
 fn violation<'a>(

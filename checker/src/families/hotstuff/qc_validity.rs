@@ -14,7 +14,8 @@ use rustc_hash::FxHashMap;
 
 use super::Phase;
 use crate::families::event::clipped;
-use crate::families::{Event, Malformed, Property, Traces, Violation};
+use crate::families::found::{NO_QUORUM, VOTE_NOT_CAST};
+use crate::families::{Event, Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "qc-validity",
@@ -26,7 +27,7 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     let mut voters: FxHashMap<_, Vec<&NodeId>> = FxHashMap::default();
     for vote in traces.of_correct("phase_vote") {
         voters.entry(subject(vote)?).or_default().push(&vote.head.node);
@@ -43,18 +44,18 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
             Some(_) => traces.signers(qc, "signers")?,
             None => traces.members().filter(|node| may_have_voted(node)).cloned().collect(),
         };
-        let flaw = if signers.len() < quorum {
-            format!("only {} signed it, and a quorum is {quorum}", signers.len())
+        let (rule, flaw) = if signers.len() < quorum {
+            (NO_QUORUM, format!("only {} signed it, and a quorum is {quorum}", signers.len()))
         } else if let Some(signer) = signers.iter().find(|node| !may_have_voted(node)) {
-            format!("its signer {signer} cast no such vote")
+            (VOTE_NOT_CAST, format!("its signer {signer} cast no such vote"))
         } else {
             continue;
         };
         let (node, block) = (&qc.head.node, clipped(block));
         let why = format!("{node} accepted a QC of view {view} for {block}, but {flaw}");
-        return Ok(Some(Violation::new(why, [qc])));
+        found.add(Violation::new(why, [qc]).of(rule));
     }
-    Ok(None)
+    Ok(())
 }
 
 /// The view, phase and block of a vote or QC.

@@ -10,7 +10,7 @@ use rustc_hash::FxHashMap;
 
 use super::Phase;
 use crate::families::event::clipped;
-use crate::families::{Event, Malformed, Property, Traces, Violation};
+use crate::families::{Event, Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "vote-once",
@@ -22,7 +22,7 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     for trace in traces.correct() {
         let mut votes: FxHashMap<(u64, Phase), &Event> = FxHashMap::default();
         let mut latest: Option<&Event> = None;
@@ -42,8 +42,13 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
                 if earlier.head.inc == vote.head.inc { "then" } else { "after a restart" },
                 clipped(block),
             );
-            return Ok(Some(Violation::new(why, [vote, earlier])));
+            let rule = match earlier.head.inc == vote.head.inc {
+                true if earlier.head.term == view => "same view",
+                true => "earlier view",
+                false => "after a restart",
+            };
+            found.add(Violation::new(why, [vote, earlier]).of(rule));
         }
     }
-    Ok(None)
+    Ok(())
 }

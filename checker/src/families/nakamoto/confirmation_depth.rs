@@ -9,7 +9,7 @@
 //!
 //! Cost: O(n) for n events.
 
-use crate::families::{Event, Malformed, Property, Traces, Violation};
+use crate::families::{Event, Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "confirmation-depth",
@@ -20,7 +20,7 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     let undeclared = || Malformed("the system file has no `promises.confirmations`".to_owned());
     let declared = traces.setting().confirmation.ok_or_else(undeclared)?.depth;
     if !traces.setting().supply.has("reorg") {
@@ -34,11 +34,11 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
                  declared final",
                 reorg.head.node
             );
-            return Ok(Some(Violation::new(why, [reorg])));
+            found.add(Violation::new(why, [reorg]));
         }
     }
     let mut silent = traces.correct().filter(|trace| trace.iter().all(|it| it.name() != "reorg"));
-    silent.try_for_each(only_grows).map(|()| None)
+    silent.try_for_each(only_grows)
 }
 
 /// Fails if, within one incarnation, the node switches to a different tip of the same or a lower

@@ -11,7 +11,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::families::{Event, Malformed, Property, Traces, Violation};
+use crate::families::{Event, Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "convergence",
@@ -22,15 +22,15 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     let mut last = BTreeMap::new();
     for tip in traces.of_correct("tip") {
         last.insert(&tip.head.node, (tip.number("work")?, tip.text("value")?, tip));
     }
-    let Some(&(most, head, best)) = last.values().max_by_key(|it| it.0) else { return Ok(None) };
+    let Some(&(most, head, best)) = last.values().max_by_key(|it| it.0) else { return Ok(()) };
     let setting = traces.setting();
     if !traces.is_complete() {
-        return Ok(None);
+        return Ok(());
     } else if !setting.has_settled {
         return Err(Malformed("the run did not wait for the healed network to settle".to_owned()));
     }
@@ -41,14 +41,15 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
     if let Some(&(work, _, tip)) = last.values().find(|it| is_stuck(it.0, it.2)) {
         let (node, other) = (&tip.head.node, &best.head.node);
         let why = format!("{node} ended on a chain with work {work}, and {other} with work {most}");
-        return Ok(Some(Violation::new(why, [tip, best])));
+        found.add(Violation::new(why, [tip, best]));
+        return Ok(());
     }
     let mut correct = setting.nodes.iter().filter(|node| !setting.byzantine.contains(node));
     if let Some(node) = correct.find(|node| !last.contains_key(node)) {
         return Err(Malformed(format!("{node} traced no `tip`")));
     }
     match last.values().all(|it| it.1 == head) {
-        true => Ok(None),
+        true => Ok(()),
         false => Err(Malformed("the run ended in a tie, or with blocks in flight".to_owned())),
     }
 }

@@ -7,7 +7,7 @@
 //!
 //! Cost: O(n) for n events.
 
-use crate::families::{Event, Malformed, Property, Traces, Violation};
+use crate::families::{Event, Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "most-work",
@@ -17,7 +17,7 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     for trace in traces.correct() {
         let mut previous: Option<(&Event, u64)> = None;
         for tip in trace.iter().filter(|it| it.name() == "tip") {
@@ -28,9 +28,9 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
             {
                 let node = &tip.head.node;
                 let why = format!("{node} left a chain with work {more} for one with work {work}");
-                return Ok(Some(Violation::new(why, [before, tip])));
+                found.add(Violation::new(why, [before, tip]));
             }
         }
     }
-    Ok(None)
+    Ok(())
 }

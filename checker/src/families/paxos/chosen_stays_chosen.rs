@@ -9,7 +9,7 @@
 //! Cost: O(n log n) for n events.
 
 use crate::families::event::clipped;
-use crate::families::{Malformed, Property, Traces, Violation};
+use crate::families::{Found, Malformed, Property, Traces, Violation};
 use crate::invariants::list;
 
 pub(super) const PROPERTY: Property = Property {
@@ -21,7 +21,7 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     let (all, quorum) = (super::acceptances(traces)?, traces.quorum());
     let mut checked = None;
     for (&(slot, ballot, value), acceptors) in &all {
@@ -41,8 +41,8 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
                 clipped(other.text("value")?),
                 other.head.term,
             );
-            return Ok(Some(Violation::new(why, acceptors.values().copied().chain([other]))));
+            found.add(Violation::new(why, acceptors.values().copied().chain([other])));
         }
     }
-    Ok(None)
+    Ok(())
 }

@@ -10,7 +10,7 @@
 use rustc_hash::FxHashSet;
 
 use crate::families::event::clipped;
-use crate::families::{Malformed, Property, Traces, Violation};
+use crate::families::{Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "decision-quorum",
@@ -20,17 +20,18 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     let (all, quorum) = (super::acceptances(traces)?, traces.quorum());
     if all.is_empty() || !traces.is_complete() {
-        return Ok(None);
+        return Ok(());
     }
     let chosen = all.iter().filter(|(_, acceptors)| acceptors.len() >= quorum);
     let chosen: FxHashSet<_> = chosen.map(|(&(slot, _, value), _)| (slot, value)).collect();
     for event in traces.of_correct("decide") {
         let (slot, value) = (event.number("slot")?, event.text("value")?);
         if !chosen.contains(&(slot, value)) {
-            let ballots = all.iter().filter(|(it, _)| (it.0, it.2) == (slot, value));
+            let of_slot = all.range((slot, 0, "")..).take_while(|((at, ..), _)| *at == slot);
+            let ballots = of_slot.filter(|((.., accepted), _)| *accepted == value);
             let most = ballots.map(|(_, acceptors)| acceptors).max_by_key(|it| it.len());
             let why = format!(
                 "{} decided {} for slot {slot}, which at most {} of the {quorum} nodes of a quorum \
@@ -40,8 +41,8 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
                 most.map_or(0, |it| it.len()),
             );
             let accepts = most.into_iter().flat_map(|it| it.values().copied());
-            return Ok(Some(Violation::new(why, [event].into_iter().chain(accepts))));
+            found.add(Violation::new(why, [event].into_iter().chain(accepts)));
         }
     }
-    Ok(None)
+    Ok(())
 }

@@ -12,7 +12,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::families::{Event, Malformed, Property, Traces, Violation};
+use crate::families::found::restart_rule;
+use crate::families::{Event, Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "promises-kept",
@@ -23,7 +24,7 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     for trace in traces.correct() {
         // By slot, the event with the highest ballot. The key `None` is for promises that cover all
         // slots.
@@ -55,7 +56,7 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
                 };
                 let (node, high) = (&event.head.node, earlier.head.term);
                 let why = format!("{node} {did} ballot {high}, and {later} ballot {ballot}");
-                return Ok(Some(Violation::new(why, [earlier, event])));
+                found.add(Violation::new(why, [earlier, event]).of(restart_rule(earlier, event)));
             }
 
             let known = highest.entry(slot).or_insert(event);
@@ -65,5 +66,5 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
         }
     }
 
-    Ok(None)
+    Ok(())
 }

@@ -13,7 +13,8 @@ use protocol::NodeId;
 use rustc_hash::FxHashSet;
 
 use crate::families::event::clipped;
-use crate::families::{Event, Malformed, Property, Traces, Violation};
+use crate::families::found::{NO_QUORUM, VOTE_NOT_CAST};
+use crate::families::{Event, Found, Malformed, Property, Traces, Violation};
 use crate::invariants::list;
 
 pub(super) const PROPERTY: Property = Property {
@@ -29,7 +30,7 @@ pub(super) const PROPERTY: Property = Property {
 /// A vote, as (event name, view, slot and value). A view change has no slot and value.
 type Vote<'a> = (&'a str, u64, Option<(u64, &'a str)>);
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     let mut cast: FxHashSet<(&NodeId, Vote)> = FxHashSet::default();
     for event in traces.correct().flatten() {
         let subject = match event.name() {
@@ -41,6 +42,7 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
     }
 
     let setting = traces.setting();
+    let mut misled = FxHashSet::default();
     for event in traces.correct().flatten() {
         let (view, quorum) = (event.head.term, traces.quorum());
         let vote = match event.name() {
@@ -59,21 +61,27 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
         };
 
         let mut witnesses = vec![event];
-        let flaw = if signers.len() < quorum {
+        let (rule, flaw) = if signers.len() < quorum {
             let (count, names) = (signers.len(), list(&signers));
-            format!("{count} of the {quorum} distinct signers that a quorum needs: {names}")
+            let flaw =
+                format!("{count} of the {quorum} distinct signers that a quorum needs: {names}");
+            (NO_QUORUM, flaw)
         } else if let Some(signer) = signers.iter().find(is_misquoted) {
+            // The search for the other vote is linear, so it runs once for each replica.
+            if !misled.insert(&event.head.node) {
+                continue;
+            }
             witnesses.extend(vote.and_then(|vote| other_vote(traces, signer, vote)));
-            format!("{signer} as a signer, who cast no such vote")
+            (VOTE_NOT_CAST, format!("{signer} as a signer, who cast no such vote"))
         } else {
             continue;
         };
 
         let why = format!("{}'s {} has {flaw}", event.head.node, certificate(event)?);
-        return Ok(Some(Violation::new(why, witnesses)));
+        found.add(Violation::new(why, witnesses).of(rule));
     }
 
-    Ok(None)
+    Ok(())
 }
 
 fn subject(event: &Event) -> Result<(u64, &str), Malformed> {

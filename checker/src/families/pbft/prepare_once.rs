@@ -8,7 +8,8 @@
 use rustc_hash::FxHashMap;
 
 use crate::families::event::clipped;
-use crate::families::{Malformed, Property, Traces, Violation};
+use crate::families::found::restart_rule;
+use crate::families::{Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "pbft-prepare-once",
@@ -19,7 +20,7 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     let mut first = FxHashMap::default();
     for event in traces.of_correct("prepare") {
         let (node, view, slot) = (&event.head.node, event.head.term, event.number("slot")?);
@@ -29,8 +30,8 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
             let (one, other) = (clipped(one), clipped(other));
             let why =
                 format!("{node} sent prepares of {one} and {other} for slot {slot} in view {view}");
-            return Ok(Some(Violation::new(why, [earlier, event])));
+            found.add(Violation::new(why, [earlier, event]).of(restart_rule(earlier, event)));
         }
     }
-    Ok(None)
+    Ok(())
 }

@@ -19,7 +19,7 @@ use protocol::NodeId;
 use serde_json::Value as Json;
 
 use crate::families::event::clipped;
-use crate::families::{Event, Malformed, Property, Traces, Violation};
+use crate::families::{Event, Found, Malformed, Property, Traces, Violation};
 use crate::invariants::list;
 
 pub(super) const PROPERTY: Property = Property {
@@ -31,14 +31,12 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
-    match replaced(traces)? {
-        None => unreported(traces),
-        found => Ok(found),
-    }
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
+    replaced(traces, found)?;
+    unreported(traces, found)
 }
 
-fn unreported(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn unreported<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     for trace in traces.correct() {
         let mut latest: BTreeMap<u64, &Event> = BTreeMap::new();
         for event in trace {
@@ -48,11 +46,11 @@ fn unreported(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
             } else if event.name() == "view_change"
                 && let Some(violation) = omission(event, &latest)?
             {
-                return Ok(Some(violation));
+                found.add(violation);
             }
         }
     }
-    Ok(None)
+    Ok(())
 }
 
 fn omission<'a>(
@@ -74,7 +72,7 @@ fn omission<'a>(
                  view-change message for view {next}",
                 clipped(value)
             );
-            return Ok(Some(Violation::new(why, [prepared, view_change])));
+            return Ok(Some(Violation::new(why, [prepared, view_change]).of("unreported")));
         }
     }
     Ok(None)
@@ -85,7 +83,7 @@ fn listed_certificate(entry: &Json) -> Option<(u64, u64, &str)> {
     Some((slot.as_u64()?, view.as_u64()?, value.as_str()?))
 }
 
-fn replaced(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn replaced<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     let mut holders: BTreeMap<(u64, u64, &str), BTreeMap<&NodeId, &Event>> = BTreeMap::new();
     for event in traces.of_correct("prepared") {
         let key = (event.number("slot")?, event.head.term, event.text("value")?);
@@ -104,8 +102,8 @@ fn replaced(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
                 event.head.node,
                 clipped(other),
             );
-            return Ok(Some(Violation::new(why, holders.values().copied().chain([event]))));
+            found.add(Violation::new(why, holders.values().copied().chain([event])).of("replaced"));
         }
     }
-    Ok(None)
+    Ok(())
 }

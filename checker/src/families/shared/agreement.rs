@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::families::event::clipped;
-use crate::families::{Event, Malformed, Property, Traces, Violation};
+use crate::families::{Event, Found, Malformed, Property, Traces, Violation};
 use crate::invariants::list;
 
 pub(super) const PROPERTY: Property = Property {
@@ -19,7 +19,7 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     // By slot: the first decision seen, and a later decision of the same node with a different
     // value, if there is one.
     let mut decided: BTreeMap<u64, (&Event, Option<&Event>)> = BTreeMap::new();
@@ -34,7 +34,7 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
             forks.entry(slot).or_insert([other, event]);
         }
     }
-    let Some((slot, [one, other])) = forks.pop_first() else { return Ok(None) };
+    let Some((slot, [one, other])) = forks.pop_first() else { return Ok(()) };
     let mut why = format!(
         "{} decided {} for slot {slot}, and {} decided {}",
         one.head.node,
@@ -47,5 +47,6 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
     {
         why += &format!("; {} signed both", list(these.intersection(&those)));
     }
-    Ok(Some(Violation::new(why, [one, other])))
+    found.add(Violation::new(why, [one, other]));
+    Ok(())
 }

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use crate::families::event::clipped;
-use crate::families::{Event, Malformed, Property, Traces, Violation};
+use crate::families::{Event, Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "finality",
@@ -18,21 +18,22 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     for trace in traces.correct() {
         let mut decided: BTreeMap<u64, &Event> = BTreeMap::new();
         for event in trace {
-            let (earlier, later) = match event.name() {
+            let (rule, earlier, later) = match event.name() {
                 "decide" => {
                     let value = event.text("value")?;
                     let earlier = *decided.entry(event.number("slot")?).or_insert(event);
                     if earlier.text("value")? == value {
                         continue;
                     }
-                    (earlier, format!("decided {} instead", clipped(value)))
+                    ("changed", earlier, format!("decided {} instead", clipped(value)))
                 }
-                "revert" => match decided.range(event.number("slot")?..).next() {
-                    Some((_, earlier)) => (*earlier, "reverted it".to_owned()),
+                // Deciding a reverted slot anew is no second mistake.
+                "revert" => match decided.split_off(&event.number("slot")?).pop_first() {
+                    Some((_, earlier)) => ("reverted", earlier, "reverted it".to_owned()),
                     None => continue,
                 },
                 _ => continue,
@@ -40,8 +41,8 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
             let (value, slot) = (clipped(earlier.text("value")?), earlier.number("slot")?);
             let node = &event.head.node;
             let why = format!("{node} decided {value} for slot {slot}, and later {later}");
-            return Ok(Some(Violation::new(why, [earlier, event])));
+            found.add(Violation::new(why, [earlier, event]).of(rule));
         }
     }
-    Ok(None)
+    Ok(())
 }

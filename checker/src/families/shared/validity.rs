@@ -8,7 +8,7 @@
 use rustc_hash::FxHashSet;
 
 use crate::families::event::clipped;
-use crate::families::{Malformed, Property, Traces, Violation};
+use crate::families::{Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "validity",
@@ -18,19 +18,19 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     let proposed = traces.of_all("propose").map(|event| event.text("value"));
     let proposed = proposed.collect::<Result<FxHashSet<_>, _>>()?;
     if proposed.is_empty() || !traces.is_complete() {
-        return Ok(None);
+        return Ok(());
     }
     for event in traces.of_correct("decide") {
         let (slot, value) = (event.number("slot")?, event.text("value")?);
         if !proposed.contains(value) {
             let (node, value) = (&event.head.node, clipped(value));
             let why = format!("{node} decided {value} for slot {slot}, which no node proposed");
-            return Ok(Some(Violation::new(why, [event])));
+            found.add(Violation::new(why, [event]));
         }
     }
-    Ok(None)
+    Ok(())
 }

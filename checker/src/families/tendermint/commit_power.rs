@@ -8,7 +8,7 @@
 //! Cost: O(n log n) for n events, and O(nodes²) per commit.
 
 use super::votes::{Signed, Vote};
-use crate::families::{Malformed, Property, Traces, Violation};
+use crate::families::{Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "commit-power",
@@ -20,13 +20,13 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     let precommits = Signed::new(traces, "precommit")?;
     for event in traces.of_correct("decide") {
-        if let Some(flaw) = precommits.flaw(event)? {
+        if let Some((rule, flaw)) = precommits.flaw(event)? {
             let why = format!("{} committed {}, with {flaw}", event.head.node, Vote::of(event)?);
-            return Ok(Some(Violation::new(why, [event])));
+            found.add(Violation::new(why, [event]).of(rule));
         }
     }
-    Ok(None)
+    Ok(())
 }

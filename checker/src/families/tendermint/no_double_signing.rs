@@ -10,7 +10,8 @@
 use std::collections::BTreeMap;
 
 use super::votes::Vote;
-use crate::families::{Malformed, Property, Traces, Violation};
+use crate::families::found::restart_rule;
+use crate::families::{Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "no-double-signing",
@@ -22,7 +23,7 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     for trace in traces.correct() {
         let mut signed = BTreeMap::new();
         for event in trace {
@@ -38,9 +39,9 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
                 let (node, block) = (&event.head.node, vote.shown_block());
                 let when = if earlier.head.inc == event.head.inc { "" } else { " after a restart" };
                 let why = format!("{node} signed a {kind} for {first}, and{when} one for {block}");
-                return Ok(Some(Violation::new(why, [earlier, event])));
+                found.add(Violation::new(why, [earlier, event]).of(restart_rule(earlier, event)));
             }
         }
     }
-    Ok(None)
+    Ok(())
 }

@@ -20,7 +20,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::votes::{Signed, Vote};
-use crate::families::{Event, Malformed, Property, Traces, Violation};
+use crate::families::{Event, Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "proof-of-lock",
@@ -41,7 +41,7 @@ struct Height<'a> {
     locks: BTreeMap<u64, (&'a Event, Vote<'a>)>,
 }
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     let prevotes = Signed::new(traces, "prevote")?;
     // A gap may hide a polka.
     let has_all_polkas = traces.is_complete() && traces.has("polka");
@@ -55,21 +55,21 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
             let violation = match event.name() {
                 "polka" => {
                     height.polkas.insert(vote);
-                    prevotes.flaw(event)?.map(|flaw| {
+                    prevotes.flaw(event)?.map(|(rule, flaw)| {
                         let why = format!("{node} accepted a polka for {vote}, with {flaw}");
-                        Violation::new(why, [event])
+                        Violation::new(why, [event]).of(rule)
                     })
                 }
                 _ if !has_all_polkas => None,
                 "precommit" => height.precommit(event, vote),
                 _ => height.prevote(event, vote),
             };
-            if violation.is_some() {
-                return Ok(violation);
+            if let Some(violation) = violation {
+                found.add(violation);
             }
         }
     }
-    Ok(None)
+    Ok(())
 }
 
 impl<'a> Height<'a> {
@@ -78,7 +78,7 @@ impl<'a> Height<'a> {
         self.locks.insert(vote.round, (event, vote));
         (!self.polkas.contains(&vote)).then(|| {
             let why = format!("{} precommitted {vote}, without a polka for it", event.head.node);
-            Violation::new(why, [event])
+            Violation::new(why, [event]).of("no polka")
         })
     }
 
@@ -91,11 +91,14 @@ impl<'a> Height<'a> {
             return None;
         }
         let (node, block, round) = (&event.head.node, vote.shown_block(), vote.round);
-        let when = if locking.head.inc == event.head.inc { "" } else { " after a restart" };
+        let (rule, when) = match locking.head.inc == event.head.inc {
+            true => ("lock ignored", ""),
+            false => ("lock forgotten", " after a restart"),
+        };
         let why = format!(
             "{node} locked on {lock}, and{when} prevoted {block} in round {round} without a polka \
              that unlocks it"
         );
-        Some(Violation::new(why, [locking, event]))
+        Some(Violation::new(why, [locking, event]).of(rule))
     }
 }

@@ -6,6 +6,7 @@ use std::fmt;
 use protocol::NodeId;
 
 use crate::families::event::clipped;
+use crate::families::found::{NO_QUORUM, VOTE_NOT_CAST};
 use crate::families::{Event, Malformed, Traces};
 use crate::invariants::list;
 
@@ -49,23 +50,24 @@ impl<'a> Signed<'a> {
     }
 
     /// Explains why an event's `signers` are not a valid certificate; `None` if no flaw is found.
-    /// The caller puts the text after the word "with".
+    /// Returns the rule, and a text that follows the word "with".
     ///
     /// A Byzantine validator may have signed anything. A correct validator traces each vote before
     /// sending it, so a vote that is absent from complete traces was never sent.
-    pub fn flaw(&self, event: &'a Event) -> Result<Option<String>, Malformed> {
+    pub fn flaw(&self, event: &'a Event) -> Result<Option<(&'static str, String)>, Malformed> {
         let Signed { traces, kind, votes } = self;
         let (vote, signers) = (Vote::of(event)?, traces.signers(event, "signers")?);
         if signers.len() < traces.quorum() {
             let (all, quorum) = (traces.members().count(), traces.quorum());
             let who = if signers.is_empty() { "no validator".to_owned() } else { list(&signers) };
-            return Ok(Some(format!("{kind}s from {who}, but a quorum is {quorum} of {all}")));
+            let flaw = format!("{kind}s from {who}, but a quorum is {quorum} of {all}");
+            return Ok(Some((NO_QUORUM, flaw)));
         }
         let has_not_signed = |node: &&NodeId| {
             !traces.setting().byzantine.contains(*node) && !votes.contains(&(*node, vote))
         };
         let is_provable = traces.is_complete() && traces.has(kind);
         let absent = signers.iter().find(has_not_signed).filter(|_| is_provable);
-        Ok(absent.map(|node| format!("a {kind} that {node} never signed")))
+        Ok(absent.map(|node| (VOTE_NOT_CAST, format!("a {kind} that {node} never signed"))))
     }
 }

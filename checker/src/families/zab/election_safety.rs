@@ -9,7 +9,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::families::{Malformed, Property, Traces, Violation};
+use crate::families::{Found, Malformed, Property, Traces, Violation};
+use crate::invariants::Anomaly;
 
 pub(super) const PROPERTY: Property = Property {
     name: "election-safety",
@@ -20,15 +21,17 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     let mut leaders = BTreeMap::new();
     for event in traces.of_correct("leader") {
         let (epoch, node) = (event.head.term, &event.head.node);
         let first = *leaders.entry(epoch).or_insert(event);
         if first.head.node != *node {
             let why = format!("epoch {epoch} is led by {} and {node}", first.head.node);
-            return Ok(Some(Violation::new(why, [first, event])));
+            // The check shares its name, and so the names of its anomalies, with Raft's.
+            let anomaly = Anomaly::named("other");
+            found.add(Violation { anomaly, ..Violation::new(why, [first, event]) });
         }
     }
-    Ok(None)
+    Ok(())
 }

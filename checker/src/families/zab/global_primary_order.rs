@@ -9,7 +9,7 @@
 //! Cost: O(n log n) for n events.
 
 use super::transaction::{Succession, Zxid, successions};
-use crate::families::{Malformed, Property, Traces, Violation};
+use crate::families::{Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "global-primary-order",
@@ -20,7 +20,7 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     for Succession { previous, next } in successions(traces)? {
         let zxid = Zxid::of(next)?;
         let Some(previous) = previous else { continue };
@@ -30,8 +30,8 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
                 "{} delivered {zxid} of epoch {} after {before} of epoch {}",
                 next.head.node, zxid.epoch, before.epoch
             );
-            return Ok(Some(Violation::new(why, [next, previous])));
+            found.add(Violation::new(why, [next, previous]));
         }
     }
-    Ok(None)
+    Ok(())
 }

@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use super::transaction::{Succession, Zxid, successions};
-use crate::families::{Malformed, Property, Traces, Violation};
+use crate::families::{Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "local-primary-order",
@@ -23,16 +23,24 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     let proposed = traces.of_all("propose").map(|event| Ok((Zxid::of(event)?, event)));
     let proposed = proposed.collect::<Result<BTreeMap<_, _>, Malformed>>()?;
+
+    // By node, the highest transaction from which it went back. Returning there skips nothing.
+    let mut rewound_from = BTreeMap::new();
     for Succession { previous, next } in successions(traces)? {
         let (node, zxid) = (&next.head.node, Zxid::of(next)?);
         let before = previous.map(Zxid::of).transpose()?;
         let counter = match before {
             Some(before) if before.epoch == zxid.epoch && before >= zxid => {
                 let why = format!("{node} delivered {zxid} after {before}");
-                return Ok(Some(Violation::new(why, [next].into_iter().chain(previous))));
+                found.add(
+                    Violation::new(why, [next].into_iter().chain(previous)).of("out of order"),
+                );
+                let highest = rewound_from.entry(node).or_insert(before);
+                *highest = before.max(*highest);
+                continue;
             }
             Some(before) if before.epoch == zxid.epoch => before.counter + 1,
             // The epoch decreased, which `global-primary-order` reports. This epoch's earlier
@@ -40,7 +48,12 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
             Some(before) if before.epoch > zxid.epoch => continue,
             _ => 0,
         };
-        let mut skipped = proposed.range(Zxid { counter, ..zxid }..zxid);
+        let mut from = Zxid { counter, ..zxid };
+        if let Some(highest) = rewound_from.get(node).filter(|it| it.epoch == zxid.epoch) {
+            from.counter = highest.counter.saturating_add(1).clamp(counter, zxid.counter);
+        }
+
+        let mut skipped = proposed.range(from..zxid);
         if let Some((first, proposal)) = skipped.next() {
             let skipped = match skipped.next_back() {
                 Some((last, _)) => format!("{first} to {last}"),
@@ -50,8 +63,10 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
             let why = format!(
                 "{node} delivered {zxid} without {skipped}, which {leader} had broadcast before it"
             );
-            return Ok(Some(Violation::new(why, [next, *proposal].into_iter().chain(previous))));
+            found.add(
+                Violation::new(why, [next, *proposal].into_iter().chain(previous)).of("skipped"),
+            );
         }
     }
-    Ok(None)
+    Ok(())
 }

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use rustc_hash::FxHashMap;
 
 use super::transaction::{Zxid, slot_of};
-use crate::families::{Event, Malformed, Property, Traces, Violation};
+use crate::families::{Event, Found, Malformed, Property, Traces, Violation};
 
 pub(super) const PROPERTY: Property = Property {
     name: "primary-integrity",
@@ -26,7 +26,7 @@ pub(super) const PROPERTY: Property = Property {
     find,
 };
 
-fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
+fn find<'a>(traces: &'a Traces, found: &mut Found<'a>) -> Result<(), Malformed> {
     // `committed` lists each delivered transaction once. `ids` maps a value to its index there.
     let mut committed: Vec<(Zxid, &Event)> = Vec::new();
     let mut ids = FxHashMap::default();
@@ -49,12 +49,12 @@ fn find(traces: &Traces) -> Result<Option<Violation<'_>>, Malformed> {
                 if initial.len() as u64 != length {
                     untraced.get_or_insert(event);
                 } else if let Some(violation) = lacks(event, &initial, &committed) {
-                    return Ok(Some(violation));
+                    found.add(violation);
                 }
             }
         }
     }
-    untraced.map_or(Ok(None), |it| Err(it.malformed("a slot up to `length` has no `decide`")))
+    untraced.map_or(Ok(()), |it| Err(it.malformed("a slot up to `length` has no `decide`")))
 }
 
 fn lacks<'a>(

@@ -103,7 +103,9 @@ impl Cluster {
                 self.contradictions.add_fault(&fault);
                 return Some(fault);
             }
-            ReplayError::OverCapacity(what) => self.contradictions.add(format!("{at}: {what}")),
+            ReplayError::OverCapacity(what) => {
+                self.contradictions.add_limit(format!("{at}: {what}"))
+            }
         }
         None
     }

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use crate::invariants::anomaly;
 use crate::invariants::cluster::Cluster;
 use crate::invariants::configuration::{Configuration, describe_set};
-use crate::invariants::finding::{Focus, Outcome, Violations, Witness};
+use crate::invariants::finding::{Focus, Witness};
 use crate::invariants::place::Place;
+use crate::invariants::violation::{Violation, Violations};
 
 #[derive(Debug)]
 struct Commit {
@@ -56,7 +58,8 @@ impl Holders {
             events.extend(lacking.iter().map(|it| it.witness(names)));
 
             let focus = Focus::idx(idx).and_term(term);
-            violations.offer(idx, place, || Outcome::Violation { why, events, focus });
+            violations
+                .offer(anomaly::TOO_FEW_HOLDERS, idx, place, || Violation::new(why, events, focus));
         }
     }
 }

@@ -10,10 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::NodeId;
 
+use crate::invariants::anomaly;
 use crate::invariants::coverage::{Clause, Coverage};
-use crate::invariants::finding::Violations;
 use crate::invariants::place::{NodeIndex, Place};
 use crate::invariants::rule::ObservedFact;
+use crate::invariants::violation::Violations;
 
 #[derive(Debug, Default)]
 pub(super) struct Messages {
@@ -84,7 +85,7 @@ impl Messages {
         }
         coverage.add(Clause::AckDurable);
         if idx > durable {
-            self.violations.offer(term, place, || {
+            self.violations.offer(anomaly::EARLY_ACK, term, place, || {
                 observed.violation(format!(
                     "{} acknowledges index {idx} in term {term}, though its log is durable only up \
                      to {durable}",
@@ -100,9 +101,12 @@ impl Messages {
         coverage.add(Clause::VoteDurable);
         let durable = self.durable(place.node(), place.incarnation);
         if durable.term < term || durable.term == term && !durable.votes.contains(candidate) {
+            let has_other = durable.term == term && !durable.votes.is_empty();
+            let anomaly =
+                if has_other { anomaly::OTHER_VOTE_DURABLE } else { anomaly::VOTE_VOLATILE };
             let hard = (durable.term, durable.votes.first());
             let why = super::volatile_vote(observed.name(), term, candidate, hard);
-            self.violations.offer(term, place, || observed.violation(why));
+            self.violations.offer(anomaly, term, place, || observed.violation(why));
         }
     }
 }

@@ -11,9 +11,11 @@ use std::collections::BTreeMap;
 use protocol::trace::TraceKind;
 
 use super::ElectionSafety;
-use crate::invariants::finding::{Focus, Outcome, Violations, Witness};
+use crate::invariants::anomaly;
+use crate::invariants::finding::{Focus, Witness};
 use crate::invariants::place::{NodeIndex, Place};
 use crate::invariants::rule::Traced;
+use crate::invariants::violation::{Violation, Violations};
 
 #[derive(Debug, Default)]
 pub(super) struct OwnVotes {
@@ -29,7 +31,7 @@ impl ElectionSafety {
         let witness =
             |place, what: &str| Witness::new(&cluster.names, place, Some(term), what.to_owned());
 
-        let (why, events) = match &event.kind {
+        let (anomaly, why, events) = match &event.kind {
             TraceKind::Step(step) if step.role == "candidate" => {
                 self.own_votes.candidacies.insert(node, (term, place));
                 return;
@@ -47,7 +49,9 @@ impl ElectionSafety {
                     return;
                 }
                 let why = format!("{name} wins term {term} without a durable vote for itself");
-                (why, vec![witness(candidacy, "campaigns without a vote"), witness(place, "leads")])
+                let events =
+                    vec![witness(candidacy, "campaigns without a vote"), witness(place, "leads")];
+                (anomaly::OWN_VOTE_VOLATILE, why, events)
             }
 
             TraceKind::Start(start) => {
@@ -64,6 +68,7 @@ impl ElectionSafety {
                 }
                 let why = format!("{name} has led term {term}, but restarts free to vote in it");
                 (
+                    anomaly::OWN_VOTE_CLEARED,
                     why,
                     vec![
                         witness(won.place, "leads"),
@@ -75,6 +80,8 @@ impl ElectionSafety {
         };
 
         let focus = Focus::term(term);
-        self.own_votes.violations.offer(term, place, || Outcome::Violation { why, events, focus });
+        self.own_votes
+            .violations
+            .offer(anomaly, term, place, || Violation::new(why, events, focus));
     }
 }

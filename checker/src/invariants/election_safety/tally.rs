@@ -10,12 +10,14 @@ use protocol::NodeId;
 
 use super::{Election, ElectionSafety, RIVALS_MAX};
 use crate::invariants::RECORDS_MAX;
+use crate::invariants::anomaly;
 use crate::invariants::cluster::Cluster;
 use crate::invariants::configuration::describe_set;
-use crate::invariants::finding::{Focus, Outcome, Witness};
+use crate::invariants::finding::{Focus, Witness};
 use crate::invariants::gaps::Gaps;
 use crate::invariants::place::{NodeIndex, Place};
 use crate::invariants::stream::Streams;
+use crate::invariants::violation::Violation;
 
 #[derive(Debug, Default)]
 pub(super) struct Tally {
@@ -99,11 +101,8 @@ impl ElectionSafety {
                 let what = format!("leads term {term}");
                 let events = vec![Witness::new(names, place, Some(term), what)];
                 let focus = Focus::term(term);
-                self.without_quorum.offer(term, place, || Outcome::Violation {
-                    why,
-                    events,
-                    focus,
-                });
+                self.without_quorum
+                    .offer(anomaly::NO_QUORUM, term, place, || Violation::new(why, events, focus));
             }
         }
     }

@@ -9,12 +9,14 @@ use std::collections::BTreeMap;
 
 use protocol::trace::Entry;
 
+use crate::invariants::anomaly;
 use crate::invariants::cluster::Cluster;
 use crate::invariants::coverage::{Clause, Coverage};
 use crate::invariants::facts::Commit;
-use crate::invariants::finding::{Focus, Outcome, Violations, Witness};
+use crate::invariants::finding::{Focus, Witness};
 use crate::invariants::place::{NodeIndex, Place};
 use crate::invariants::rule::ObservedFact;
+use crate::invariants::violation::{Violation, Violations};
 
 /// The last index and the last term of a log, if known.
 type End = (Option<u64>, Option<u64>);
@@ -58,12 +60,15 @@ impl LogEnds {
             let leader = leader.map_or("the".to_owned(), |node| format!("{},", names.name(node)));
             let why = format!(
                 "the entry at index {} was committed by term {}, but {leader} leader of term {term}, \
-                 does not hold it: {what}",
-                commit.idx, commit.term
+                 does not hold it: {what}; {} reports the commit",
+                commit.idx,
+                commit.term,
+                names.name(commit.place.node())
             );
             let events = vec![Witness::new(names, place, None, what), commit.witness(names)];
             let focus = Focus::idx(commit.idx).and_term(term);
-            violations.offer(term, place, || Outcome::Violation { why, events, focus });
+            violations
+                .offer(anomaly::MISSING_ENTRY, term, place, || Violation::new(why, events, focus));
         };
 
         for (&term, leaders) in &self.leaders {

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 
 use protocol::trace::{ChainHash, Entry};
 
+use crate::invariants::anomaly;
 use crate::invariants::cluster::Cluster;
 use crate::invariants::coverage::{Clause, Coverage};
-use crate::invariants::finding::{Focus, Outcome, Violations, Witness, list};
+use crate::invariants::finding::{Focus, Witness, list};
 use crate::invariants::place::Place;
 use crate::invariants::rule::ObservedFact;
+use crate::invariants::violation::{Violation, Violations};
 
 /// An index, a term and a hash.
 type Key = (u64, u64, ChainHash);
@@ -76,7 +78,9 @@ impl Sightings {
         let mut offer = |(idx, term, ch): Key, seen: &Sighting, rival: (Place, ChainHash)| {
             let mut holders = [(seen.first, ch), rival];
             holders.sort_unstable_by_key(|it| it.1);
-            violations.offer(idx, holders[1].0, || violation(idx, term, holders, cluster));
+            violations.offer(anomaly::DIFFERENT_ENTRIES, idx, holders[1].0, || {
+                violation(idx, term, holders, cluster)
+            });
         };
         let mut previous: Option<(Key, Place)> = None;
         for (&key, seen) in self.entries.iter().filter(|(_, it)| is_lasting(it)) {
@@ -96,11 +100,16 @@ impl Sightings {
     }
 }
 
-fn violation(idx: u64, term: u64, holders: [(Place, ChainHash); 2], cluster: &Cluster) -> Outcome {
+fn violation(
+    idx: u64,
+    term: u64,
+    holders: [(Place, ChainHash); 2],
+    cluster: &Cluster,
+) -> Violation {
     let events = holders.map(|(place, ch)| {
         let what = format!("its log holds index {idx} of term {term} with hash {ch}");
         Witness::new(&cluster.names, place, None, what)
     });
     let why = super::two_entries(idx, term, &list(events.iter().map(|it| &it.node)));
-    Outcome::Violation { why, events: events.into(), focus: Focus::idx(idx).and_term(term) }
+    Violation::new(why, events.into(), Focus::idx(idx).and_term(term))
 }

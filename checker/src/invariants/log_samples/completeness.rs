@@ -22,7 +22,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Sample, SampledResult};
-use crate::invariants::finding::{Focus, Invariant, Outcome, Witness};
+use crate::invariants::anomaly;
+use crate::invariants::finding::{Focus, Invariant, Witness};
+use crate::invariants::violation::Violation;
 
 #[derive(Debug, Default)]
 pub(super) struct Completeness {
@@ -72,13 +74,13 @@ impl Completeness {
             if *end < idx {
                 let why = format!(
                     "the entry at index {idx} was committed by term {by}, but the leader of term \
-                     {term} does not hold it: {} {}",
-                    leader.node, leader.what
+                     {term} does not hold it: {} {}; {} reports the commit",
+                    leader.node, leader.what, commit.node
                 );
                 let events = vec![commit.clone(), leader.clone()];
                 let focus = Focus::idx(idx).and_term(term);
-                let outcome = Outcome::Violation { why, events, focus };
-                result.report(Invariant::LeaderCompleteness, outcome);
+                let violation = Violation::new(why, events, focus).of(anomaly::MISSING_ENTRY);
+                result.report(Invariant::LeaderCompleteness, violation);
             }
         }
     }

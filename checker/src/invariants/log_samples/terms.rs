@@ -16,7 +16,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::NodeId;
 
 use super::{Sample, SampledResult};
-use crate::invariants::finding::{Focus, Invariant, Outcome, Witness};
+use crate::invariants::anomaly;
+use crate::invariants::finding::{Focus, Invariant, Witness};
+use crate::invariants::violation::Violation;
 
 #[derive(Debug, Default)]
 pub(super) struct Terms(BTreeMap<NodeId, BTreeMap<u32, Incarnation>>);
@@ -56,8 +58,8 @@ impl Terms {
                              {how} term {before}"
                         );
                         let (events, focus) = (vec![witness.clone()], Focus::term(before));
-                        let outcome = Outcome::Violation { why, events, focus };
-                        result.report(Invariant::Monotonicity, outcome);
+                        let violation = Violation::new(why, events, focus).of(anomaly::TERM_LOST);
+                        result.report(Invariant::Monotonicity, violation);
                     }
                 }
                 let won = if is_shared(it.won) { it.won } else { 0 };

@@ -118,7 +118,7 @@ impl Model {
         for (seq, (at, incarnation, status)) in (0..).zip(self.samples) {
             self.checker.push(name(at + 1), incarnation, seq, status);
         }
-        self.checker.finish().map(|it| it.violation.is_some())
+        self.checker.finish().map(|it| it.first.is_some())
     }
 }
 

@@ -7,11 +7,13 @@
 
 use std::collections::BTreeMap;
 
+use crate::invariants::anomaly;
 use crate::invariants::cluster::Cluster;
 use crate::invariants::coverage::{Clause, Coverage};
-use crate::invariants::finding::{Focus, Violations};
+use crate::invariants::finding::Focus;
 use crate::invariants::place::{NodeIndex, Place};
 use crate::invariants::rule::ObservedFact;
+use crate::invariants::violation::Violations;
 
 #[derive(Debug, Default)]
 pub(super) struct Restarts(BTreeMap<NodeIndex, BTreeMap<u32, Terms>>);
@@ -58,7 +60,7 @@ impl Restarts {
                              {synced} was durable",
                             cluster.names.name(node)
                         );
-                        violations.offer(term, place, || {
+                        violations.offer(anomaly::TERM_LOST, synced, place, || {
                             super::violation(why, before, (place, term), Focus::term(term), cluster)
                         });
                     }

@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 
 use protocol::trace::ChainHash;
 
+use crate::invariants::anomaly;
 use crate::invariants::cluster::Cluster;
 use crate::invariants::coverage::{Clause, Coverage};
 use crate::invariants::facts::Commit;
-use crate::invariants::finding::{Focus, Outcome};
+use crate::invariants::finding::Focus;
 use crate::invariants::rule::ObservedFact;
+use crate::invariants::violation::Violation;
 
 /// By index, entry term and hash.
 #[derive(Debug, Default)]
@@ -33,7 +35,7 @@ impl Commits {
         }
     }
 
-    pub fn judge(&self, cluster: &Cluster) -> Option<Outcome> {
+    pub fn judge(&self, cluster: &Cluster) -> Option<Violation> {
         let (mut with_term, mut with_hash) = (None::<Commit>, None::<(Commit, ChainHash)>);
         for (&(idx, entry_term, ch), &commit) in &self.0 {
             if ["commit", "apply"]
@@ -61,11 +63,11 @@ impl Commits {
     }
 }
 
-fn violation(first: Commit, second: Commit, cluster: &Cluster) -> Outcome {
+fn violation(first: Commit, second: Commit, cluster: &Cluster) -> Violation {
     let [a, b] = [first, second].map(|it| it.witness(&cluster.names));
     let why = format!(
         "index {} was committed with different entries: {} {}, and {} {}",
         first.idx, a.node, a.what, b.node, b.what
     );
-    Outcome::Violation { why, events: vec![a, b], focus: Focus::idx(first.idx) }
+    Violation::new(why, vec![a, b], Focus::idx(first.idx)).of(anomaly::DIFFERENT_ENTRIES)
 }

@@ -8,7 +8,7 @@ use super::{Invariant, Invariants, Outcome, TraceItem};
 fn missing(nodes: &Nodes, invariant: Invariant) -> Vec<&'static str> {
     let mut invariants = Invariants::expecting((1..=3).map(name));
     concatenated(nodes).into_iter().for_each(|item| invariants.push(item));
-    invariants.finish_with_coverage().1.missing(invariant)
+    invariants.judge().1.missing(invariant)
 }
 
 /// Node 1 wins term 2 without `granted_by`, and commits two entries without `match`.

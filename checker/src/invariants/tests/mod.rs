@@ -8,6 +8,7 @@
 //! | [`trace_dialects`], [`third_party`], [`libraries`] | other systems' correct traces |
 //! | [`observed`] | traces that observers write, partial and complete |
 //! | [`state_lines`] | traces that are derived from state lines |
+//! | [`several_rules`] | runs that break several rules |
 //! | [`blame`] | empty optional fields, and whether the library or its wrapper is at fault |
 //! | [`needed_events`], [`all_invariants`] | properties of every invariant |
 
@@ -19,6 +20,7 @@ mod libraries;
 mod mutations;
 mod needed_events;
 mod observed;
+mod several_rules;
 mod state_lines;
 pub(super) mod testing;
 mod third_party;
