@@ -3,7 +3,7 @@
 use std::io;
 use std::ops::ControlFlow::{Break, Continue};
 
-use checker::invariants::{Coverage, Finding, Invariants, Outcome, Supply, TraceItem};
+use checker::invariants::{Coverage, Invariants, Judgement, Outcome, Supply, TraceItem};
 use protocol::state::Fields;
 use protocol::trace::Fact;
 
@@ -19,7 +19,8 @@ const SAMPLE_LINES: u64 = 200;
 const POLL_LINES: u64 = 1_024;
 
 pub struct Checked {
-    pub findings: Vec<Finding>,
+    /// One for each invariant.
+    pub findings: Vec<Judgement>,
     pub coverage: Coverage,
     pub fields: Fields,
     defect: Option<String>,
@@ -107,6 +108,6 @@ fn check_with(
         return Err(io::ErrorKind::Interrupted.into());
     }
 
-    let (findings, coverage) = invariants.finish_with_coverage();
+    let (findings, coverage) = invariants.judge();
     Ok(Checked { findings, coverage, fields, defect })
 }

@@ -1,8 +1,10 @@
 use results::evidence::Evidence;
-use results::{Overall, RunVerdict};
+use results::{Check, Overall, RunVerdict};
 use serde_json::{Value as Json, json};
 
 use super::Collector;
+use crate::judge::compat::anomaly_name;
+use crate::judge::finding::{Examined, Findings};
 
 /// Node 1 wins term 1 with the vote of node 2, and both commit an entry.
 const FIRST: &str = "1 0 0 - follower 0 -; 2 0 0 - follower 0 -; 3 0 0 - follower 0 -; 1 1 1 1 candidate 0 -; \
@@ -77,6 +79,45 @@ fn assert_decides(files: impl Fn(&str) -> Vec<(String, String)>) {
         Overall::Violation,
         "was durable",
     );
+}
+
+/// The findings of `monotonicity`. All findings have the anomaly that their sentence would give in a
+/// stored verdict.
+fn regressions(script: &str) -> Findings {
+    let verdict = judge(&[("all.log", log(&format!("{FIRST}; {script}")))]);
+    for found in verdict.checks.iter().filter_map(Findings::of).flat_map(|it| it.all) {
+        let stored = Check::new(&found.check.name, found.check.verdict, &found.check.reason);
+        assert_eq!(Evidence::of(&found.check).anomaly, Some(anomaly_name(&stored)));
+    }
+    verdict.checks.iter().find(|it| it.name == "monotonicity").and_then(Findings::of).unwrap()
+}
+
+#[test]
+fn each_rule_has_its_signature_and_hides_no_other() {
+    let mut script = "3 1 2 - follower 0 -".to_owned();
+    let mut expected = Vec::new();
+    for (lines, cause) in [
+        ("3 2 1 - follower 0 -; 3 0 1 - follower 0 -", "term (while running)"),
+        ("2 3 3 - follower 1 1; 2 0 2 - follower 0 1", "term (after a restart)"),
+        ("1 4 4 1 candidate 1 1; 1 5 4 1 candidate 0 1", "commit-index (while running)"),
+        ("1 0 4 - follower 0 1", "vote (after a restart)"),
+    ] {
+        script = format!("{script}; {lines}");
+        expected.push(cause);
+
+        let found = regressions(&script);
+        assert_eq!(Vec::from_iter(found.all.iter().map(|it| it.signature.cause())), expected);
+        assert_eq!(found.examined, Examined::EachKind);
+    }
+}
+
+#[test]
+fn only_a_defect_that_no_violation_explains_makes_the_findings_partial() {
+    let truncates = regressions("2 3 1 1 follower 1 -");
+    assert!(matches!(truncates.examined, Examined::UpTo { .. }), "{truncates:?}");
+
+    let is_malformed = regressions(&format!("{LOSES_VOTE}; 1 4 1 1 leader 1 1 snapshot_index=1"));
+    assert!(matches!(is_malformed.examined, Examined::Partial { .. }), "{is_malformed:?}");
 }
 
 #[test]

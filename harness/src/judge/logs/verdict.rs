@@ -1,9 +1,11 @@
 //! Combines the findings of all clusters.
 
+use std::collections::BTreeMap;
 use std::io;
 
-use checker::invariants::{Finding, Focus, Invariant, NODES_MAX, Outcome};
+use checker::invariants::{Anomaly, Extent, Focus, Invariant, NODES_MAX, Outcome, Violation};
 use report::logs::Picture;
+use results::evidence::Evidence;
 use results::{Check, CheckVerdict, RunVerdict};
 
 use super::citations::{Citations, cite};
@@ -13,8 +15,8 @@ use super::file::LogFile;
 use super::invariants;
 use super::limits::Limits;
 use super::replay::Replay;
-use crate::judge::run::family::of_outcome;
-use crate::judge::signature::anomaly;
+use crate::judge::finding::{Finding, Findings};
+use crate::judge::run::violations::{examined, finding, unviolated};
 
 /// The stats that count state lines and clusters, and list the clusters with a violation.
 pub const LINES: &str = "state_lines";
@@ -24,7 +26,7 @@ pub const VIOLATED: &str = "violated_clusters";
 /// The check that is unknown if lines cannot be used.
 const UNUSABLE: &str = "state-lines";
 
-/// Each invariant's violations are quoted for this many clusters.
+/// Each rule's violations are quoted for this many clusters.
 const CITED_MAX: usize = 10;
 
 /// Each file may end within a line. Beyond those, one line in this many may be torn.
@@ -38,8 +40,13 @@ const FORGED: &str =
 struct Judge<'a> {
     files: &'a [LogFile],
     replay: Replay,
-    /// By invariant: its violations, or else the result that says most.
-    checks: [Vec<Check>; Invariant::ALL.len()],
+    /// By invariant, the result that says most among the clusters without its violation.
+    checks: [Option<Check>; Invariant::ALL.len()],
+    /// By invariant, its findings in the order of the clusters.
+    findings: [Vec<Finding>; Invariant::ALL.len()],
+    extents: [Extent; Invariant::ALL.len()],
+    /// The number of violations of each rule.
+    counts: BTreeMap<(Invariant, Anomaly), usize>,
     violated: Vec<String>,
     pictures: Vec<Picture>,
     limits: Limits,
@@ -68,6 +75,9 @@ impl Collector {
                 has_late_lines: usable.iter().any(|it| it.late_lines > 0),
             },
             checks: Default::default(),
+            findings: Default::default(),
+            extents: [Extent::Whole; Invariant::ALL.len()],
+            counts: BTreeMap::new(),
             violated: Vec::new(),
             pictures: Vec::new(),
             limits: Limits::default(),
@@ -118,45 +128,62 @@ impl Judge<'_> {
         let checked = invariants::check(cluster, &mut self.replay, self.files, should_stop)?;
         self.limits.add(cluster, &checked, self.files);
 
-        let violated =
-            checked.findings.iter().filter(|it| matches!(it.outcome, Outcome::Violation { .. }));
-        let names = Vec::from_iter(violated.map(|it| it.invariant.name()));
-        self.violated.extend((!names.is_empty()).then(|| cluster.about(&names.join(", "))));
-
         let is_shifted = checked.fields.count_from_zero();
-        checked.findings.iter().try_for_each(|it| self.add_finding(cluster, it, is_shifted))
+        let mut names = Vec::new();
+        for (invariant, judged) in Invariant::ALL.into_iter().zip(checked.findings) {
+            let extent = &mut self.extents[invariant as usize];
+            *extent = judged.extent.max(*extent);
+
+            match judged.violations.is_empty() {
+                true => self.add_outcome(cluster, invariant, &judged.outcome),
+                false => names.push(invariant.name()),
+            }
+            for violation in judged.violations {
+                self.add_violation(cluster, invariant, violation, is_shifted)?;
+            }
+        }
+
+        self.violated.extend((!names.is_empty()).then(|| cluster.about(&names.join(", "))));
+        Ok(())
     }
 
-    fn add_finding(
+    fn add_outcome(&mut self, cluster: &Cluster<'_>, invariant: Invariant, outcome: &Outcome) {
+        let mut check = unviolated(invariant.name(), outcome);
+        if check.verdict == CheckVerdict::Unknown {
+            check.reason = cluster.about(&check.reason);
+            check.add_evidence(|it| it.to_do = Some(TO_DO.to_owned()));
+        }
+
+        let known = &mut self.checks[invariant as usize];
+        if known.as_ref().is_none_or(|it| severity(it) < severity(&check)) {
+            *known = Some(check);
+        }
+    }
+
+    fn add_violation(
         &mut self,
         cluster: &Cluster<'_>,
-        finding: &Finding,
+        invariant: Invariant,
+        mut violation: Violation,
         is_shifted: bool,
     ) -> io::Result<()> {
-        let mut check = of_outcome(finding.invariant.name(), &finding.outcome, &[]);
-        let known = &mut self.checks[finding.invariant as usize];
-        known.retain(|it| severity(it) >= severity(&check));
-
-        match &finding.outcome {
-            Outcome::Violation { why, events, focus } if known.len() < CITED_MAX => {
-                let Citations { sentences, picture } =
-                    cite(cluster, events, *focus, &mut self.replay, self.files)?;
-                let shift = if is_shifted { " (indexes are counted from 1 here)" } else { "" };
-                check = Check::new(&check.name, check.verdict, cluster.about(why) + shift);
-                let is_test = cluster.parts().any(|it| it.segment.section.begins > 0);
-                check.add_evidence(|it| {
-                    (it.events, it.to_do) = (sentences, is_test.then(|| FORGED.to_owned()))
-                });
-                self.pictures.push(update!(Picture { finding: Some(check.clone()), ..picture }));
-            }
-            _ if !known.is_empty() => return Ok(()),
-            Outcome::Unknown { .. } => {
-                check.reason = cluster.about(&check.reason);
-                check.add_evidence(|it| it.to_do = Some(TO_DO.to_owned()));
-            }
-            _ => {}
+        let count = self.counts.entry((invariant, violation.anomaly)).or_default();
+        *count += 1;
+        if *count > CITED_MAX {
+            return Ok(());
         }
-        known.push(check);
+
+        let Citations { sentences, picture } =
+            cite(cluster, &violation.events, violation.focus, &mut self.replay, self.files)?;
+        let is_test = cluster.parts().any(|it| it.segment.section.begins > 0);
+        let to_do = is_test.then(|| FORGED.to_owned());
+        let evidence = update!(Evidence { events: sentences, to_do, ..Evidence::default() });
+
+        let shift = if is_shifted { " (indexes are counted from 1 here)" } else { "" };
+        violation.why = cluster.about(&violation.why) + shift;
+        let found = finding(invariant.name(), &violation, evidence);
+        self.pictures.push(update!(Picture { finding: Some(found.check.clone()), ..picture }));
+        self.findings[invariant as usize].push(found);
         Ok(())
     }
 
@@ -174,10 +201,10 @@ impl Judge<'_> {
 
     fn finish(mut self) -> RunVerdict {
         let mut checks = Vec::new();
-        for mut all in self.checks.into_iter().filter(|it| !it.is_empty()) {
-            let mut first = all.remove(0);
-            anomaly::add(&mut first, all);
-            checks.push(first);
+        for ((all, extent), check) in self.findings.into_iter().zip(self.extents).zip(self.checks) {
+            // Unusable lines and unjudged clusters may hide any violation.
+            let extent = if self.problems.is_empty() { extent } else { Extent::Partial };
+            checks.extend(Findings { all, examined: examined(extent) }.into_check().or(check));
         }
 
         let of_paper = checks.get(..=Invariant::StateMachineSafety as usize).unwrap_or_default();
@@ -193,7 +220,7 @@ impl Judge<'_> {
         let limits = self.limits.sentences(valid.map(|(invariant, _)| invariant));
         if !self.problems.is_empty() {
             let more = self.problems.len() - 1;
-            let mut check = of_outcome(UNUSABLE, &Outcome::Unknown { gaps: self.problems }, &[]);
+            let mut check = unviolated(UNUSABLE, &Outcome::Unknown { gaps: self.problems });
             check
                 .reason
                 .extend((more > 0).then(|| format!(" (and {more} more: see --format json)")));

@@ -3,12 +3,14 @@
 use std::cell::LazyCell;
 
 use checker::families::{Family, Property, SHARED, Traces, raft};
-use checker::invariants::{Outcome, Witness};
+use checker::invariants::Judgement;
 use results::evidence::Evidence;
 use results::{Check, CheckVerdict, RunDir, trace_file};
 
 use super::activity::Activity;
 use super::liveness::is_settled;
+use super::violations::{examined, finding, unviolated};
+use crate::judge::finding::Findings;
 use crate::manifest::Manifest;
 
 /// The checks of a family other than Raft. `None` if the traces turn out to be Raft's.
@@ -57,12 +59,18 @@ pub fn checks(
 }
 
 fn judge(property: &Property, traces: &Traces) -> Check {
-    let outcome = property.judge(traces);
-    let mut check = of_outcome(property.name, &outcome, &traces.story(&outcome));
-    if check.verdict == CheckVerdict::Violation {
-        check.add_evidence(|it| it.family = Some(traces.family().name.to_owned()));
-    }
-    check
+    let Judgement { outcome, violations, extent, .. } = property.examine(traces);
+    let all = violations.iter().map(|violation| {
+        let mut evidence =
+            Evidence::of_events(&violation.events, &traces.story(&violation.outcome()));
+        evidence.family = Some(traces.family().name.to_owned());
+        // Raft's own invariants report the cause.
+        evidence.implied = *traces.family() == raft::FAMILY;
+        finding(property.name, violation, evidence)
+    });
+
+    let found = Findings { all: all.collect(), examined: examined(extent) };
+    found.into_check().unwrap_or_else(|| unviolated(property.name, &outcome))
 }
 
 /// The checks that all families share, for a Raft run. Each is implied by some of Raft's invariants
@@ -83,10 +91,10 @@ pub fn shared_by_raft(
         let mut premises = invariants.iter().filter(is_premise);
         let is_violated = premises.clone().any(|it| it.verdict == CheckVerdict::Violation);
         if is_violated && let Some(traces) = &*traces {
-            return judge(property, traces).implied();
+            return judge(property, traces);
         }
         match premises.find(|it| it.verdict != CheckVerdict::Valid) {
-            None => of_outcome(property.name, &Outcome::Valid, &[]),
+            None => Check::new(property.name, CheckVerdict::Valid, ""),
             Some(open) => {
                 let why = format!("it follows from `{}`, which is not `valid`", open.name);
                 Check::new(property.name, CheckVerdict::Skipped, why)
@@ -94,24 +102,6 @@ pub fn shared_by_raft(
         }
     };
     SHARED.iter().map(one).collect()
-}
-
-/// The check of a property. `story` has the events around a violation.
-pub fn of_outcome(name: &str, outcome: &Outcome, story: &[Witness]) -> Check {
-    match outcome {
-        Outcome::Valid => Check::new(name, CheckVerdict::Valid, ""),
-        Outcome::Violation { why, events, .. } => {
-            let evidence = Evidence::of_events(events, story);
-            Check::new(name, CheckVerdict::Violation, why.clone()).with_evidence(evidence.into())
-        }
-        Outcome::Unknown { gaps } => {
-            let reason = gaps.first().cloned().unwrap_or_default();
-            let mut check = Check::new(name, CheckVerdict::Unknown, reason);
-            check.add_evidence(|it| it.gaps = Some(gaps.clone()));
-            check
-        }
-        Outcome::Skipped { why } => Check::new(name, CheckVerdict::Skipped, why.clone()),
-    }
 }
 
 #[cfg(test)]

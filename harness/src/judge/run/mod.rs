@@ -30,6 +30,7 @@ mod tested;
 pub(super) mod traces;
 mod under_faults;
 mod upgrade;
+pub(super) mod violations;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

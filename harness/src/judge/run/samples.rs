@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use checker::invariants::{Finding, Invariant, LogSamples, Outcome, SampledResult, Samples};
+use checker::invariants::{Extent, Invariant, LogSamples, SampledResult, Samples, Violation};
 use results::evidence::{Basis, Evidence};
 use results::status_log::{self, StatusLine};
 use results::{Check, CheckVerdict, Error, RunDir, trace_file};
 
-use super::family::of_outcome;
 use super::integrity::FileDamage;
+use super::violations::{examined, finding};
+use crate::judge::finding::{Finding, Findings};
 use crate::manifest::Manifest;
 use crate::words::plural;
 
@@ -37,10 +38,10 @@ fn add_logs(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mut
             continue;
         };
         match (check.verdict, results.as_ref().map(|it| &it[at])) {
-            (CheckVerdict::Violation, _) => {}
-            (_, Ok(SampledResult { violation: Some(found), .. })) => {
-                *check = of_samples(run, found)
+            (_, Ok(SampledResult { first: Some(found), .. })) => {
+                merge(run, check, vec![of_samples(run, invariant, found)], Extent::Whole);
             }
+            (CheckVerdict::Violation, Err(_)) => merge(run, check, Vec::new(), Extent::Partial),
             (CheckVerdict::Skipped, Ok(SampledResult { compared, .. })) => {
                 let found = match *compared {
                     0 => format!("cover no {unit}"),
@@ -101,21 +102,38 @@ fn add_roles(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mu
             check.add_evidence(|it| (it.basis, it.samples) = (Some(Basis::Sampled), Some(count)));
         }
     }
-    for finding in samples.findings() {
-        let name = finding.invariant.name();
-        let found = checks.iter_mut().find(|check| check.name == name);
-        if let Some(check) = found.filter(|check| check.verdict != CheckVerdict::Violation) {
-            *check = of_samples(run, &finding);
+
+    for invariant in Samples::JUDGED {
+        let violations = samples.violations(invariant);
+        let sampled = Vec::from_iter(violations.iter().map(|it| of_samples(run, invariant, it)));
+        if let Some(check) = checks.iter_mut().find(|check| check.name == invariant.name()) {
+            merge(run, check, sampled, Extent::Whole);
         }
     }
 }
 
-/// The check of a finding whose witnesses are `status` samples.
-fn of_samples(run: &RunDir, finding: &Finding) -> Check {
-    let Outcome::Violation { why, events, .. } = &finding.outcome else {
-        return of_outcome(finding.invariant.name(), &finding.outcome, &[]);
-    };
-    let headline = match finding.invariant {
+/// Adds the findings of the rules that the check does not list yet.
+fn merge(run: &RunDir, check: &mut Check, mut sampled: Vec<Finding>, extent: Extent) {
+    let is_undecided = check.verdict == CheckVerdict::Unknown;
+    let before = examined(if is_undecided { Extent::Partial } else { Extent::Whole });
+    let known = Findings::of(check).unwrap_or(Findings { all: Vec::new(), examined: before });
+
+    sampled.retain(|it| known.all.iter().all(|known| known.signature != it.signature));
+    if sampled.is_empty() && extent == Extent::Whole {
+        return;
+    }
+
+    let mut found = known.and(Findings { all: sampled, examined: examined(extent) });
+    found.all.sort_by_cached_key(|it| Evidence::of(&it.check).last_time(run).unwrap_or(u64::MAX));
+    if let Some(violated) = found.into_check() {
+        *check = violated;
+    }
+}
+
+/// The finding of a violation whose witnesses are `status` samples.
+fn of_samples(run: &RunDir, invariant: Invariant, violation: &Violation) -> Finding {
+    let Violation { why, events, .. } = violation;
+    let headline = match invariant {
         Invariant::ElectionSafety => "Several leaders of one term in `status` samples.",
         Invariant::LeaderCompleteness => "A leader lacks a committed entry in `status` samples.",
         _ => "A term or an index decreased in `status` samples.",
@@ -132,8 +150,9 @@ fn of_samples(run: &RunDir, finding: &Finding) -> Check {
     let seen_ns = cited.map(|it| it.time).max();
     let evidence = update!(Evidence { seen_ns, ..Evidence::of_samples(events) });
 
-    let check = Check::new(finding.invariant.name(), CheckVerdict::Violation, reason);
-    check.with_evidence(evidence.into()).with_headline(headline)
+    let mut found = finding(invariant.name(), violation, evidence);
+    found.check.reason = reason;
+    found.with_headline(headline)
 }
 
 #[cfg(test)]
@@ -159,7 +178,8 @@ mod tests {
         }
         let out = tempfile::tempdir().unwrap();
         let run = RunDir::create_unlinked(out.path(), 0, || 0).unwrap();
-        let checks: Vec<Check> = samples.findings().iter().map(|it| of_samples(&run, it)).collect();
+        let checks =
+            Samples::JUDGED.map(|it| of_samples(&run, it, &samples.violations(it)[0]).check);
         let nodes = Vec::from_iter(checks.iter().map(|it| Evidence::of(it).nodes));
         assert_eq!(json!(nodes), json!([["n1", "n3"], ["n3"]]));
         assert!(checks[0].reason.contains("n1 and n3 each say that they lead term 2"));
@@ -167,5 +187,31 @@ mod tests {
             assert!(check.headline().unwrap().contains("`status` samples"), "{check:?}");
             assert_eq!(Evidence::of(&check).places, []);
         }
+    }
+
+    #[test]
+    fn samples_add_new_rules_and_keep_the_doubt_of_the_traces() {
+        let mut samples = Samples::default();
+        for value in [9, 8, 8] {
+            let (node, term, commit, applied) = ("n1".into(), value, value, value);
+            samples.push(&Sample { node, incarnation: 0, leads: false, term, commit, applied });
+        }
+        let out = tempfile::tempdir().unwrap();
+        let run = RunDir::create_unlinked(out.path(), 0, || 0).unwrap();
+        let invariant = Invariant::Monotonicity;
+        let violations = samples.violations(invariant);
+        let all = Vec::from_iter(violations.iter().map(|it| of_samples(&run, invariant, it)));
+
+        let mut check = Check::new(invariant.name(), CheckVerdict::Unknown, "a gap");
+        merge(&run, &mut check, all[..1].to_vec(), Extent::Whole);
+        merge(&run, &mut check, all, Extent::Whole);
+
+        let found = Findings::of(&check).unwrap();
+        let causes = Vec::from_iter(found.all.iter().map(|it| it.signature.cause()));
+        assert_eq!(
+            causes,
+            ["term (while running)", "commit-index (while running)", "applied-index"]
+        );
+        assert_eq!(found.examined, examined(Extent::Partial));
     }
 }

@@ -1,11 +1,11 @@
 //! The invariants, judged on the nodes' traces.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read as _;
 use std::time::Duration;
 
 use checker::families::raft;
-use checker::invariants::{Finding, Invariant, Timing, Witness};
+use checker::invariants::{Invariant, Timing, Witness};
 use protocol::state::StateLine;
 use results::evidence::{Basis, Evidence};
 use results::observers::Observed;
@@ -15,10 +15,11 @@ use serde::{Deserialize as _, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::activity::Activity;
-use super::family::{self, of_outcome};
+use super::family;
 use super::integrity::FileDamage;
 use super::samples;
-use crate::judge::signature::anomaly;
+use super::violations::{examined, finding, unviolated};
+use crate::judge::finding::Findings;
 use crate::judge::watch::Watch;
 use crate::manifest::Manifest;
 
@@ -62,22 +63,14 @@ pub fn check(
     let mut not_covered = Vec::new();
     let judged = trace_file::assess(run, manifest, &watch()).and_then(|assessed| {
         measured = assessed.timing.map_or(Json::Null, |timing| timing_stats(&timing, manifest));
-        let stories = assessed.stories(run, manifest, &watch())?;
+
         not_covered = assessed.not_covered;
         not_covered.extend(activity.untraced_writes(&assessed.last_events));
-        Ok((assessed.findings, stories, assessed.others))
+        of_groups(run, manifest, &assessed.findings, assessed.others, &watch())
     });
 
     let mut checks: Vec<Check> = match judged {
-        Ok((findings, stories, others)) => {
-            let check = |(found, story): (&GroupFinding, Vec<Witness>)| {
-                let mut check = of_group(found, &story);
-                let is_same = |it: &&GroupFinding| it.finding.invariant == found.finding.invariant;
-                anomaly::add(&mut check, others.iter().filter(is_same).map(|it| of_group(it, &[])));
-                check
-            };
-            findings.iter().zip(stories).map(check).collect()
-        }
+        Ok(checks) => checks,
         // An unreadable trace leaves every invariant undecided.
         Err(error) => Invariant::ALL
             .iter()
@@ -208,12 +201,48 @@ fn observers(run: &RunDir, manifest: &Manifest) -> Option<Check> {
     Some(check.with_evidence(json!(ObserverDetails { unmatched, groups: observed.groups })))
 }
 
-fn of_group(found: &GroupFinding, story: &[Witness]) -> Check {
-    let mut check = of_finding(&found.finding, story);
-    if let (Some((index, name)), CheckVerdict::Violation) = (&found.group, check.verdict) {
-        check.add_evidence(|it| (it.group, it.group_index) = (Some(name.clone()), Some(*index)));
+/// A check for each of `results`, with the violations of all groups.
+fn of_groups(
+    run: &RunDir,
+    manifest: &Manifest,
+    results: &[GroupFinding],
+    others: Vec<GroupFinding>,
+    should_stop: &dyn Fn() -> bool,
+) -> Result<Vec<Check>, results::Error> {
+    let mut violated = Vec::from_iter(results.iter().filter(|it| it.violation.is_some()).cloned());
+    if !others.is_empty() {
+        // Only clocks order the violations of different groups and nodes.
+        violated.extend(others);
+        violated.sort_by_cached_key(|it| evidence(it, &[]).last_time(run).unwrap_or(u64::MAX));
     }
-    check
+
+    // A story needs another pass over its group's traces, so each rule gets only one.
+    let rule =
+        |it: &GroupFinding| (it.finding.invariant, it.violation.as_ref().map(|it| it.anomaly));
+    let mut rules = BTreeSet::new();
+    let firsts = Vec::from_iter(violated.iter().filter(|it| rules.insert(rule(it))).cloned());
+    let stories = GroupFinding::stories(&firsts, run, manifest, should_stop)?;
+    let mut stories = BTreeMap::from_iter(firsts.iter().map(rule).zip(stories));
+
+    let mut checks = Vec::new();
+    for GroupFinding { finding: result, extent, .. } in results {
+        let (name, mut all) = (result.invariant.name(), Vec::new());
+        for found in violated.iter().filter(|it| it.finding.invariant == result.invariant) {
+            let evidence = evidence(found, &stories.remove(&rule(found)).unwrap_or_default());
+            all.extend(found.violation.as_ref().map(|it| finding(name, it, evidence)));
+        }
+
+        let check = Findings { all, examined: examined(*extent) }.into_check();
+        checks.push(check.unwrap_or_else(|| unviolated(name, &result.outcome)));
+    }
+    Ok(checks)
+}
+
+fn evidence(found: &GroupFinding, story: &[Witness]) -> Evidence {
+    let events = found.violation.as_ref().map_or(&[][..], |it| &it.events);
+    let mut evidence = Evidence::of_events(events, story);
+    (evidence.group_index, evidence.group) = found.group.clone().unzip();
+    evidence
 }
 
 /// Statistics for Raft's timing requirement (section 5.6 of the paper): broadcast time ≪ election
@@ -230,8 +259,4 @@ fn timing_stats(timing: &Timing, manifest: &Manifest) -> Json {
         "leaderships": timing.leaderships,
         "leadership_ms_mean": millis(timing.leadership_mean),
     })
-}
-
-fn of_finding(finding: &Finding, story: &[Witness]) -> Check {
-    of_outcome(finding.invariant.name(), &finding.outcome, story)
 }
