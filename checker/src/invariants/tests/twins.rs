@@ -1,0 +1,100 @@
+//! Short traces, each with twins that an edit moves across one boundary of a rule.
+//!
+//! `twins/` has a file for each invariant, and a paragraph for each case: a comment that states the
+//! rule, a [`Script`], and the expected outcomes.
+//!
+//! ```text
+//! # A vote is durable before it is granted.
+//! n2: t1 hard n1; vote n1
+//! > skipped
+//! > violation: hard n1 => hard
+//! > skipped: hard n1 => hard & with early=vote
+//! ```
+//!
+//! Each expectation edits the original script. An edit replaces a text that occurs once, or appends
+//! a line. `valid +CLAUSE` and `valid -CLAUSE` also say whether a clause counts as checked.
+
+use std::path::Path;
+
+use super::script::Script;
+use super::{Invariant, Outcome};
+
+fn edited(original: &str, edits: &str) -> String {
+    let mut script = original.to_owned();
+    for edit in edits.split('&').map(str::trim) {
+        script = match edit.split_once(" =>") {
+            Some((old, new)) => {
+                assert_eq!(script.matches(old).count(), 1, "`{old}` in\n{script}");
+                script.replace(old, new.trim())
+            }
+            None => format!("{script}\n{edit}"),
+        };
+    }
+    script
+}
+
+/// Describes the outcome, unless it is the expected one.
+fn mismatch(script: &Script, invariant: Invariant, expected: &str) -> Option<String> {
+    let (findings, coverage) = script.judge();
+    let (outcome, missing) = (&findings[invariant as usize].outcome, coverage.missing(invariant));
+    let actual = match outcome {
+        Outcome::Valid => "valid",
+        Outcome::Violation { .. } => "violation",
+        Outcome::Unknown { .. } => "unknown",
+        Outcome::Skipped { .. } => "skipped",
+    };
+
+    let (expected, clause) = expected.split_once(' ').unwrap_or((expected, ""));
+    let has_coverage = match clause.split_at_checked(1) {
+        Some((sign, clause)) => missing.contains(&clause) == (sign == "-"),
+        None => true,
+    };
+    (actual != expected || !has_coverage).then(|| format!("{outcome:?}, without {missing:?}"))
+}
+
+fn check(invariant: Invariant) {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/invariants/tests/twins");
+    let cases = std::fs::read_to_string(directory.join(format!("{}.txt", invariant.name())));
+
+    let mut failures = Vec::new();
+    for case in cases.unwrap().split("\n\n") {
+        let (title, case) = case.split_once('\n').unwrap();
+        let (original, twins) = case.split_once("\n> ").expect(title);
+        for twin in twins.trim_end().split("\n> ") {
+            let (expected, edits) = twin.split_once(':').unwrap_or((twin, ""));
+            let mut script = Script::parse(&edited(original, edits));
+            let as_written = mismatch(&script, invariant, expected);
+            script.reorder();
+            let reordered = mismatch(&script, invariant, expected);
+
+            if let Some(actual) = as_written.or(reordered.map(|it| format!("reordered: {it}"))) {
+                failures.push(format!("{title}\n> {twin}\n{actual}"));
+            }
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n\n"));
+}
+
+macro_rules! tests {
+    ($($name:ident: $invariant:ident,)*) => {$(
+        #[test]
+        fn $name() {
+            check(Invariant::$invariant);
+        }
+    )*};
+}
+
+tests! {
+    election_safety: ElectionSafety,
+    leader_append_only: LeaderAppendOnly,
+    log_matching: LogMatching,
+    leader_completeness: LeaderCompleteness,
+    state_machine_safety: StateMachineSafety,
+    commit_safety: CommitSafety,
+    monotonicity: Monotonicity,
+    durable_before_sent: DurableBeforeSent,
+    exactly_once: ExactlyOnce,
+    membership_safety: MembershipSafety,
+    snapshot_matching: SnapshotMatching,
+    read_safety: ReadSafety,
+}
