@@ -59,7 +59,7 @@ fn after_a_loss_of_state_all_nodes_must_commit_beyond_the_longest_log_of_one_ter
         ("2 3 0 2; 2 3 0 3; 1 3 6 6; 2 3 6 6", true),
         ("2 3 0 2; 2 3 0 3; 1 3 6 6; 2 3 5 6", false),
         ("2 3 0 1; 2 3 0 3; 1 3 6 6; 2 3 6 6", false),
-        ("2 2 0 2; 2 2 0 3; 1 3 6 6; 2 2 6 6; 1 3 7 7; 2 2 7 7; 2 2 8 8", false),
+        ("2 2 0 2; 2 2 0 3; 1 3 6 6; 2 2 6 6; 1 3 7 7; 2 2 7 7", false),
         ("2 3 0 2; 2 3 0 3; 1 4 6 6; 2 4 6 6", false),
     ] {
         let script = format!("{loss}; {script}; {lost_term}");

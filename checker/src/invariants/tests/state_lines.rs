@@ -100,6 +100,7 @@ fn lines_with_an_innocent_path_between_them_are_valid() {
             "a witness has no hashes",
             "3 1 - follower 2 11; 1 1 1 leader 2 11a; 2 1 1 follower 2 11a",
         ),
+        ("a witness prints last", "1 1 1 leader 2 11a; 2 1 1 follower 2 11a; 3 1 - follower 2 11"),
         (
             "an entry arrives just before the next term",
             "1 1 1 leader 2 11 'match':{'n2':2}; 2 2 2 candidate 1 11; 3 2 - follower 0 -",
@@ -231,6 +232,11 @@ fn printed_states_prove_violations() {
             ElectionSafety,
             "free to vote",
             "2 2 2 candidate 1 1; 3 2 2 follower 0 -; 2 2 - leader 1 1; 2 restarts; 2 2 - follower 0 1",
+        ),
+        (
+            LogMatching,
+            "two different entries",
+            "1 1 1 leader 1 11a; 3 1 - follower 1 11; 2 1 1 follower 1 11b",
         ),
         (SnapshotMatching, "another entry", "3 2 - follower 1 . 'snapshot_term':2"),
     ] {
