@@ -10,4 +10,6 @@ mod tampering;
 mod traps;
 mod typed;
 mod unordered;
+mod values;
+mod verifier;
 mod witness;

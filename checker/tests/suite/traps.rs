@@ -391,3 +391,25 @@ fn a_spurious_cas_failure_survives_settling() {
          1 ok write 8",
     );
 }
+
+/// Only the last read shows that the write of 3 is too late to explain the failure.
+#[test]
+fn an_obsolete_write_is_kept_while_it_may_explain_a_failed_cas() {
+    let unrelated = "0 invoke cas [8,9]\n0 fail cas [8,9] precondition-failed\n".repeat(8);
+    for expected in [1, 2] {
+        valid(&format!(
+            "0 invoke write 1
+             1 invoke write 2
+             0 ok write 1
+             1 ok write 2
+             2 invoke write 3
+             0 invoke cas [{expected},9]
+             0 fail cas [{expected},9] precondition-failed
+             0 invoke write 4
+             2 ok write 3
+             0 ok write 4
+             {unrelated}0 invoke read null
+             0 ok read 3"
+        ));
+    }
+}

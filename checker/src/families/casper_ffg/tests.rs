@@ -202,3 +202,15 @@ fn unusable_stakes_are_never_valid() {
     let other = format!("{script}; 2 genesis checkpoint=h0 stakes={EQUAL}");
     assert!(judge(&justification::PROPERTY, &other).ends_with("it differs from that of n1"));
 }
+
+#[test]
+fn links_justify_only_from_the_root_and_towards_later_epochs() {
+    let stakes = r#"{"n1":1,"n2":1,"n3":9,"n4":1}"#;
+    let judge = |script: &str| judge_in(&justification::PROPERTY, with_twins(), stakes, script);
+    let detached = "1 attest g0>b1; 3 attest a1>a2; 3 attest a2>a3; 1 justify a2>a3";
+    assert!(judge(detached).starts_with("violation"));
+    assert_eq!(judge(&format!("3 attest g0>a1; {detached}")), "valid");
+
+    let circular = "3 attest g0>a1; 3 attest a1>a1; 1 justify a1>a1";
+    assert_violation(&judge(circular), "no ancestor of the target");
+}

@@ -139,3 +139,15 @@ fn a_qc_needs_a_quorum_of_distinct_signers_that_voted() {
     assert_eq!(judge("block=a"), "valid");
     assert!(judge("block=x").ends_with("only 2 signed it, and a quorum is 3"));
 }
+
+#[test]
+fn only_a_newer_view_replaces_a_lock() {
+    for (view, expected) in [(4, "violation"), (5, "violation"), (6, "valid")] {
+        let events = format!(
+            "n1 phase_vote term=5 phase=commit block=a justify_view=5
+             n1 phase_vote term=6 phase=commit block=x justify_view={view}
+             n1 phase_vote term=7 phase=prepare block=y"
+        );
+        assert!(judge(&locking_rule::PROPERTY, &events).starts_with(expected), "{view}");
+    }
+}

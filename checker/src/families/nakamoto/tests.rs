@@ -64,3 +64,9 @@ fn faults_without_a_quiet_time_between_them_are_one_disturbance() {
     assert!(!tolerates(&[(0, 6)]) && !tolerates(&[(0, 3), (2, 6)]));
     assert!(!tolerates(&[(0, 4), (1, 2), (6, 7)]));
 }
+
+#[test]
+fn a_shorter_chain_with_as_much_work_is_not_behind() {
+    let tips = "n1 tip slot=2 value=b work=18; n2 tip slot=8 value=d work=18";
+    assert!(outcome(&convergence::PROPERTY, tips).starts_with("unknown"));
+}

@@ -123,3 +123,17 @@ fn a_later_view_keeps_a_value_that_every_quorum_knows() {
         after_a_commit(&view_change::PROPERTY, byzantine("n2"), &prepared_by("n1 n2"));
     assert_eq!(with_a_liar, "valid");
 }
+
+#[test]
+fn a_certificate_is_refuted_only_by_votes_that_are_traced() {
+    let judge = |text: &str| judged(&certificates::PROPERTY, &traces(&FAMILY, cluster(4), text));
+    let prepared = format!("n1 prepared slot=1 value=a {ABC}");
+    assert!(judge(&prepared).starts_with("unknown"));
+    assert!(judge(&format!("n1 prepare slot=1 value=a; {prepared}")).starts_with("violation"));
+
+    let (new_view, mut setting) = (format!("n4 new_view term=1 {ABC}"), cluster(4));
+    setting.supply.events =
+        Some(["prepare", "prepared", "decide", "new_view"].map(Into::into).into());
+    assert_eq!(after_a_commit(&certificates::PROPERTY, setting, &new_view), "valid");
+    assert!(certificates(&new_view).starts_with("violation"));
+}
