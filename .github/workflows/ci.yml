@@ -10,7 +10,7 @@ permissions:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 90
+    timeout-minutes: ${{ matrix.steps == 'nightly' && 180 || 90 }}
     strategy:
       fail-fast: false
       matrix:
@@ -38,6 +38,12 @@ jobs:
           target/ci/whitewater doctor --format json |
             jq -e 'map(select(.name == "traced-programs" or .name == "network-namespace").available) == [true, true]'
       - run: .ci/run ${{ matrix.steps }}
+      - if: failure() && matrix.steps == 'nightly'
+        uses: actions/upload-artifact@v7
+        with:
+          name: failing-fuzz-inputs
+          path: target/ci-fuzz/failures
+          if-no-files-found: ignore
 
   # The README's commands with the minimum Rust version, for an unprivileged user in a container that
   # has no other language and forbids namespaces.
