@@ -5,8 +5,8 @@ use super::testing::is_violation;
 use super::{Invariant, NODES_MAX, Outcome};
 
 fn outcome(script: &str, invariant: Invariant) -> Outcome {
-    let (mut findings, _) = Script::parse(script).judge();
-    findings.swap_remove(invariant as usize).outcome
+    let (mut judgements, _) = Script::parse(script).judge();
+    judgements.swap_remove(invariant as usize).outcome
 }
 
 fn is_unknown(script: &str, invariant: Invariant) -> bool {

@@ -3,7 +3,7 @@
 use protocol::message::RaftStatus;
 
 use super::testing::name;
-use super::{LogSamples, Sample, Samples};
+use super::{Invariant, LogSamples, Sample, Samples};
 
 /// Whether samples violate Leader Completeness and Monotonicity. Each is `NODE TERM COMMIT LAST`,
 /// then optionally the last term, and `synced`, `fresh` or `restarted`.
@@ -21,7 +21,7 @@ fn violated(script: &str) -> [bool; 2] {
         incarnations[node] += u32::from(text.contains("restarted"));
         samples.push(name(node), incarnations[node], seq, status);
     }
-    samples.finish().map(|it| it.violation.is_some())
+    samples.finish().map(|it| it.first.is_some())
 }
 
 #[test]
@@ -74,6 +74,6 @@ fn only_leaders_are_rivals() {
         for node in [1, 2, 1, 2].map(name) {
             samples.push(&Sample { node, incarnation: 0, leads, term: 1, commit: 0, applied: 0 });
         }
-        assert_eq!(samples.findings().len(), usize::from(leads));
+        assert_eq!(samples.violations(Invariant::ElectionSafety).len(), usize::from(leads));
     }
 }

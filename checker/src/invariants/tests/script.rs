@@ -27,7 +27,7 @@ use protocol::trace::{Fact, TRACE_FORMAT, TraceEvent};
 use serde_json::{Value, json};
 
 use super::testing::name;
-use super::{Coverage, ENTRIES_MAX, Finding, Invariants, Supply, TraceItem};
+use super::{Coverage, ENTRIES_MAX, Invariants, Judgement, Supply, TraceItem};
 
 const EVENTS: &str =
     "start hard vote leader step append trunc synced commit apply snap cfg read ack";
@@ -96,7 +96,7 @@ impl Script {
         }
     }
 
-    pub fn judge(&self) -> (Vec<Finding>, Coverage) {
+    pub fn judge(&self) -> (Vec<Judgement>, Coverage) {
         let mut invariants = Invariants::expecting(self.nodes.clone())
             .supplied(self.supply.clone())
             .remembering(self.entries_max.unwrap_or(ENTRIES_MAX))
@@ -112,7 +112,7 @@ impl Script {
                 Step::Evict(floor) => invariants.forget_below(*floor),
             }
         }
-        invariants.finish_with_coverage()
+        invariants.judge()
     }
 
     fn configure(&mut self, option: &str) {

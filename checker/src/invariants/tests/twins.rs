@@ -35,8 +35,8 @@ fn edited(original: &str, edits: &str) -> String {
 
 /// Describes the outcome, unless it is the expected one.
 fn mismatch(script: &Script, invariant: Invariant, expected: &str) -> Option<String> {
-    let (findings, coverage) = script.judge();
-    let (outcome, missing) = (&findings[invariant as usize].outcome, coverage.missing(invariant));
+    let (judgements, coverage) = script.judge();
+    let (outcome, missing) = (&judgements[invariant as usize].outcome, coverage.missing(invariant));
     let actual = match outcome {
         Outcome::Valid => "valid",
         Outcome::Violation { .. } => "violation",
