@@ -53,6 +53,8 @@ mod disk_fault;
 pub mod inspect;
 pub mod limits;
 mod namespaces;
+#[doc(hidden)]
+pub mod origin;
 mod site_watch;
 mod skew;
 mod time;

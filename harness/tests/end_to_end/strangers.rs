@@ -270,3 +270,31 @@ fn a_service_that_no_client_asks_must_return_too() {
         assert!(check(&verdict, "liveness")["reason"].to_string().contains(text), "{verdict}");
     }
 }
+
+#[test]
+#[ignore = "second tier"]
+fn a_panic_below_a_wrapper_is_one_finding_if_it_ends_the_server() {
+    let Some(scene) = crate::fixes::server() else { return };
+    shell(
+        &scene,
+        "sed -i 's/draw() % 4/3/' shards.c; cc -o panics shards.c; sed 's/panic: //' shards.c | cc -o quits -xc -",
+    );
+
+    let tool = "sh -c 'echo panic: no flag >&2; exit 2'";
+    for (script, findings) in [
+        ("while :; do $dir/panics; done", 1),
+        ("while :; do $dir/panics 2>/dev/null; done", 1),
+        ("[ -e up ] && while :; do $dir/quits; done; : >up; $dir/panics; exit", 1),
+        (&format!("while :; do {tool}; $dir/quits; done"), 0),
+    ] {
+        scene.file("shards", format!("#!/bin/sh\ndir=${{0%/*}}\n{script}\n"));
+        shell(&scene, "chmod +x shards");
+        let done = scene
+            .whitewater(&format!("run {} --seed 1 --out out --format json", crate::fixes::TEST));
+
+        let verdict = done.json();
+        let exits = check(&verdict, "unexpected-exit");
+        assert_eq!(exits["evidence"].as_array().map_or(0, Vec::len), findings, "{script}: {done}");
+        assert_eq!(exits.to_string().contains("shard has no table"), findings > 0, "{done}");
+    }
+}

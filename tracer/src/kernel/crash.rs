@@ -2,6 +2,8 @@
 //!
 //! Runtimes survive many faults, and crash handlers end in `abort` or `_exit`. A fault is the cause
 //! only if its signal frame is still on the stack of the thread that ends the process.
+//!
+//! A panic ends in a plain exit. Only the stderr of the process shows it, and the caller reads that.
 
 use std::fs::File;
 
@@ -10,6 +12,7 @@ use nix::unistd::Pid;
 
 use crate::fs::mappings::Mapping;
 use crate::kernel::state::Kernel;
+use crate::origin::{is_interpreter, is_of_system};
 use crate::process::program::{ChildCrash, Crash, Exit};
 use crate::process::signals::{Signals, bit};
 use crate::symbols::frames::{self, Frame};
@@ -21,6 +24,8 @@ const FAULTS: [i32; 6] =
 const HANDLED_MAX: usize = 8;
 /// The crashes of children that a program keeps until they are taken.
 const CHILD_CRASHES_MAX: usize = 64;
+/// The end of a child's stderr that is kept. Go follows a fatal error with the stack of every goroutine.
+pub(crate) const STDERR_BYTES: usize = 2 << 20;
 const FRAMES_MAX: usize = 64;
 /// The words of the stack that are searched for the return address of code without unwind tables.
 const SCANNED_WORDS: u64 = 512;
@@ -46,19 +51,51 @@ impl Kernel {
         }
     }
 
+    /// Called before a child process writes to stderr.
+    pub(crate) fn keep_stderr(&mut self, at: usize, bytes: &[u8]) {
+        let process = &mut self.processes[self.scheduler[at].process];
+        if process.stderr.len() > 2 * STDERR_BYTES {
+            process.stderr.drain(..process.stderr.len() - STDERR_BYTES);
+        }
+        process.stderr.extend_from_slice(bytes);
+        process.stderr_at = self.scheduler.now();
+    }
+
     /// Called before a thread ends its process.
     pub(crate) fn examine_end(&mut self, at: usize, exit: Exit) {
-        let Some(crash) = self.crash_of(at, exit) else { return };
-        let index = self.scheduler[at].process;
+        let (index, time) = (self.scheduler[at].process, self.scheduler.now());
+        let by_signal = self.crash_of(at, exit);
         let process = &self.processes[index];
-        let program = &mut self.programs[process.program];
 
+        // A server shares its shell or its interpreter with unrelated tools.
+        let has_own_code = by_signal.as_ref().is_some_and(|it| !it.place.is_empty())
+            || !(is_interpreter(&process.name) || is_of_system(&process.name));
+        let is_of_server = self.processes.has_server_command(index)
+            || has_own_code && self.processes.has_server_executable(index);
+
+        let may_have_panicked = is_of_server && exit != Exit::Code(0) && !process.stderr.is_empty();
+        let crash = match by_signal {
+            Some(crash) => crash,
+            None if may_have_panicked => Crash {
+                signal: 0,
+                was_handled: false,
+                place: String::new(),
+                offset: None,
+                exit,
+                time,
+            },
+            None => return,
+        };
+
+        let program = &mut self.programs[process.program];
         if process.parent.is_some() && program.child_crashes.len() < CHILD_CRASHES_MAX {
             program.child_crashes.push(ChildCrash {
                 executable: process.name.clone(),
-                is_of_server: self.processes.is_of_server(index),
+                is_of_server,
                 was_sent: process.was_sent_a_fault,
                 crash: crash.clone(),
+                stderr: String::from_utf8_lossy(&process.stderr).into_owned(),
+                silence: time.saturating_sub(process.stderr_at),
             });
         }
         if !crash.place.is_empty() {

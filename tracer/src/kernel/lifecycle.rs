@@ -16,6 +16,7 @@ use crate::error::TraceError;
 use crate::fs::file::link_of;
 use crate::fs::mappings::Mapping;
 use crate::fs::watch::CrashPoint;
+use crate::kernel::digest::hash;
 use crate::kernel::state::Kernel;
 use crate::patching::rdrand;
 use crate::process::program::{Exit, Output, ProcessId};
@@ -94,6 +95,7 @@ impl Kernel {
                 let Process { host, program, .. } = self.processes[parent];
                 let process = self.processes.add(Process::new(child, host, program, Some(parent)));
                 self.processes[process].limits = self.processes[parent].limits;
+                self.processes[process].command = self.processes[parent].command;
                 self.patcher.inherit(parent, process, kind);
                 process
             }
@@ -111,6 +113,8 @@ impl Kernel {
         self.breakpoints.forget(index);
         self.processes[index].forget(None);
         self.processes[index].name = executable_name(process);
+        self.processes[index].command =
+            hash(&std::fs::read(format!("/proc/{process}/cmdline")).unwrap_or_default());
         self.name_in_journal(thread);
         self.timers.retain(|it| !matches!(it.id, TimerId::Posix(of, _) if of == index));
         // The exec has closed the close-on-exec descriptors, which releases their locks.

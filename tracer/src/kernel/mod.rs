@@ -1,7 +1,7 @@
 //! The emulated kernel: combines the subsystems for the syscall handlers.
 
 pub(crate) mod caveat;
-mod crash;
+pub(crate) mod crash;
 pub(crate) mod digest;
 pub(crate) mod journal;
 pub(crate) mod lifecycle;

@@ -61,6 +61,7 @@ pub enum Output {
 #[non_exhaustive]
 pub struct Crash {
     /// The first fault from whose handler the process did not return, or else the fatal signal.
+    /// It is 0 in a [`ChildCrash`] that has only an exit code.
     pub signal: i32,
     /// Whether a handler ran for that signal.
     pub was_handled: bool,
@@ -74,19 +75,25 @@ pub struct Crash {
     pub time: crate::time::Nanos,
 }
 
-/// The crash of a process other than the first of its program.
+/// The crash of a process other than the first of its program, or the non-zero exit of a server that
+/// has written to stderr.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ChildCrash {
     /// The name of its executable.
     pub executable: String,
     /// Whether it runs a server's code: it, or an ancestor with the same executable, is the
-    /// program's first process or has listened on a TCP port.
+    /// program's first process or has listened on a TCP port. So does any process with the
+    /// arguments of one that has listened. For shells and interpreters, only the arguments count.
     pub is_of_server: bool,
     /// Whether another process sent the signal.
     pub was_sent: bool,
     /// The signal. Its `place` is empty if no frame belongs to the product.
     pub crash: Crash,
+    /// The end of what this process wrote to stderr, wherever that leads.
+    pub stderr: String,
+    /// The time from the last such write to its end.
+    pub silence: crate::time::Nanos,
 }
 
 /// An exit status.

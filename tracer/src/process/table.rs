@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use nix::time::ClockId;
 use nix::unistd::Pid;
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 use rustix::process::{PidfdGetfdFlags, pidfd_getfd};
 
 use crate::process::program::ProcessId;
+use crate::time::Nanos;
 use crate::tracee::pidfd_of;
 
 pub(crate) type ProcessIndex = usize;
@@ -23,7 +24,12 @@ pub(crate) struct Process {
     /// The program that the process belongs to. Children inherit it.
     pub(crate) program: ProcessId,
     pub(crate) parent: Option<ProcessIndex>,
+    /// A hash of the arguments of its last exec. A fork inherits it.
+    pub(crate) command: u64,
     pub(crate) has_listened: bool,
+    /// For a child: the end of what it has written to stderr, and the time of the last write.
+    pub(crate) stderr: Vec<u8>,
+    pub(crate) stderr_at: Nanos,
     /// Whether another process has sent it the signal of a fault, such as SIGABRT.
     pub(crate) was_sent_a_fault: bool,
     /// The number of POSIX timers that the process has created.
@@ -51,7 +57,10 @@ impl Process {
         Process {
             id,
             name: executable_name(id),
+            command: 0,
             has_listened: false,
+            stderr: Vec::new(),
+            stderr_at: 0,
             was_sent_a_fault: false,
             timers_created: 0,
             deferred_ids: None,
@@ -108,28 +117,42 @@ pub(crate) fn executable_name(process: Pid) -> String {
 
 /// All processes that were ever started, by [`ProcessIndex`].
 #[derive(Default)]
-pub(crate) struct ProcessTable(Vec<Process>);
+pub(crate) struct ProcessTable {
+    all: Vec<Process>,
+    /// The host and the command of each process that has listened on a TCP port.
+    servers: FxHashSet<(usize, u64)>,
+}
 
 impl ProcessTable {
     pub(crate) fn add(&mut self, process: Process) -> ProcessIndex {
-        self.0.push(process);
-        self.0.len() - 1
+        self.all.push(process);
+        self.all.len() - 1
     }
 
-    /// See [`crate::ChildCrash::is_of_server`].
-    pub(crate) fn is_of_server(&self, process: ProcessIndex) -> bool {
+    pub(crate) fn mark_listening(&mut self, process: ProcessIndex) {
+        self[process].has_listened = true;
+        self.servers.insert((self[process].host, self[process].command));
+    }
+
+    /// Whether a process with the same arguments has listened on its host.
+    pub(crate) fn has_server_command(&self, process: ProcessIndex) -> bool {
+        self.servers.contains(&(self[process].host, self[process].command))
+    }
+
+    /// Whether it, or an ancestor with the same executable, is a first process or has listened.
+    pub(crate) fn has_server_executable(&self, process: ProcessIndex) -> bool {
         let mut lineage = std::iter::successors(Some(&self[process]), |it| Some(&self[it.parent?]));
         lineage.any(|it| it.name == self[process].name && (it.has_listened || it.parent.is_none()))
     }
 
     /// The processes of a host, including those that have exited.
     pub(crate) fn on_host(&self, host: usize) -> impl Iterator<Item = &Process> {
-        self.0.iter().filter(move |process| process.host == host)
+        self.all.iter().filter(move |process| process.host == host)
     }
 
     pub(crate) fn cpu_time(&mut self) -> Duration {
-        self.0.iter_mut().filter(|it| !it.has_exited).for_each(Process::measure_cpu_time);
-        self.0.iter().map(|process| process.cpu_time).sum()
+        self.all.iter_mut().filter(|it| !it.has_exited).for_each(Process::measure_cpu_time);
+        self.all.iter().map(|process| process.cpu_time).sum()
     }
 
     /// The CPU time of a host, as last measured.
@@ -138,7 +161,7 @@ impl ProcessTable {
     }
 
     pub(crate) fn live(&self, program: ProcessId) -> Vec<ProcessIndex> {
-        (0..self.0.len())
+        (0..self.all.len())
             .filter(|at| self[*at].program == program && !self[*at].has_exited)
             .collect()
     }
@@ -146,6 +169,7 @@ impl ProcessTable {
     /// Returns whether the process was still alive.
     pub(crate) fn mark_exited(&mut self, process: ProcessIndex) -> bool {
         self[process].forget(None);
+        self[process].stderr = Vec::new();
         if self[process].pidfd.take().is_some() {
             self[process].measure_cpu_time();
         }
@@ -157,12 +181,12 @@ impl std::ops::Index<usize> for ProcessTable {
     type Output = Process;
 
     fn index(&self, index: usize) -> &Process {
-        &self.0[index]
+        &self.all[index]
     }
 }
 
 impl std::ops::IndexMut<usize> for ProcessTable {
     fn index_mut(&mut self, index: usize) -> &mut Process {
-        &mut self.0[index]
+        &mut self.all[index]
     }
 }

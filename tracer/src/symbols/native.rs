@@ -45,7 +45,7 @@ pub(super) fn read(
     let text = Text::read(elf, debug).ok_or(NoSites::Format)?;
     let mut product = Product::new(&text, file_name, is_foreign);
     let is_wanted_file = |file: &str| {
-        filter.is_in_scope("", "", file, origin::is_own_file(file))
+        filter.is_in_scope("", "", file, crate::origin::is_own_file(file))
             || filter.lines.iter().any(|it| has_suffix(file, it.0))
     };
     let is_wanted = |Function { name, .. }: &Function| {

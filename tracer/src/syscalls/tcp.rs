@@ -164,7 +164,7 @@ pub(super) fn sys_listen(
         }
         Some(binding) => {
             let inode = kernel.process(at).dup_fd(r.arg(0)).and_then(|it| inode_of(&it).ok());
-            kernel.processes[kernel.scheduler[at].process].has_listened = true;
+            kernel.processes.mark_listening(kernel.scheduler[at].process);
             let listened = kernel.network.listen(binding, inode.map_or(0, |it| it.1));
             listened.map_or_else(Action::error, |()| Action::Passthrough)
         }

@@ -15,6 +15,7 @@ use rustix::net::sockopt::{Timeout, socket_type};
 
 use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
+use crate::kernel::crash::STDERR_BYTES;
 use crate::kernel::digest::hash;
 use crate::kernel::journal::Step;
 use crate::kernel::state::Kernel;
@@ -47,6 +48,11 @@ pub(super) fn sys_write(
         Err(end) => return Ok(end),
     };
     let kind = SFlag::from_bits_truncate(file.st_mode) & SFlag::S_IFMT;
+
+    let is_new = kernel.scheduler[at].transferred == 0;
+    if r.arg(0) == 2 && is_new && kernel.process(at).parent.is_some() {
+        kernel.keep_stderr(at, &gather(kernel.scheduler[at].id, r, STDERR_BYTES));
+    }
 
     // stdout and stderr are logs, unless a shell has redirected them to a file that power loss
     // affects.

@@ -1,19 +1,22 @@
 //! Finds the panic message, failed assertion or uncaught exception in a crashed process's log.
 //!
 //! Findings quote the result and take their signatures from it. A verdict depends on it only after
-//! a storage fault, where [`is_memory_fault`] separates crashes from deliberate exits.
+//! a storage fault, where [`is_memory_fault`] separates crashes from deliberate exits, and for a
+//! child process, where [`is_crash`] does.
 
+mod fatal;
 mod identity;
 mod memory_fault;
 mod race;
 
 use std::collections::BTreeSet;
 
+pub use fatal::is_crash;
 pub use identity::{
     LAST_LINE, continues, identify, identify_first, identify_plain, is_distinctive,
 };
 pub use memory_fault::is_memory_fault;
-pub use race::Race;
+pub use race::{MUTEX_MISUSE, RACE, Race};
 
 /// Lines that an excerpt keeps from the cause onwards, and from the end of the log.
 const CAUSE_LINES: usize = 10;

@@ -2,57 +2,63 @@
 //!
 //! Both print a banner, and then each of the two accesses as a heading and a stack, which ends at a
 //! blank line: <https://go.dev/doc/articles/race_detector#Report_Format>, and
-//! <https://github.com/google/sanitizers/wiki/ThreadSanitizerReportFormat>.
+//! <https://github.com/google/sanitizers/wiki/ThreadSanitizerReportFormat>. The stack of a
+//! misused mutex follows the banner directly.
+
+mod frame;
 
 use super::without_colour;
 use crate::words::truncate;
+use frame::{Frame, Origin};
 
-const BANNERS: [&str; 2] = ["WARNING: DATA RACE", "WARNING: ThreadSanitizer: data race"];
-/// Functions that access memory for their caller. Unrelated races pass through the same ones.
-const LIBRARY_FUNCTIONS: &[&str] = &[
-    "runtime.",
-    "internal/",
-    "sync.",
-    "sync/",
-    "reflect.",
-    "bytes.",
-    "strings.",
-    "bufio.",
-    "slices.",
-    "maps.",
-    "sort.",
-    "container/",
-    "encoding/",
-    "fmt.",
-    "std::",
-    "core::",
-    "alloc::",
-    "hashbrown::",
-    "__",
+/// These begin the description of a report.
+pub const RACE: &str = "data race";
+pub const MUTEX_MISUSE: &str = "mutex misuse";
+
+const GO_BANNER: &str = "WARNING: DATA RACE";
+const TSAN_BANNER: &str = "WARNING: ThreadSanitizer: ";
+/// The types of report with two accesses, from `ReportTypeString` in LLVM's `tsan_report.cpp`. A race
+/// with `free` has the first or the second type, depending on its winner.
+const RACES: &[&str] = &["data race", "heap-use-after-free", "race on "];
+/// The types that show an undefined operation on a mutex.
+const MISUSES: &[&str] = &[
+    "destroy of a locked mutex",
+    "double lock of a mutex",
+    "use of an invalid mutex",
+    "unlock of an unlocked mutex",
+    "read lock of a write locked mutex",
+    "read unlock of a write locked mutex",
 ];
-/// The interceptors that Clang links into the program, where no path need identify them.
-const INTERCEPTORS: &[&str] = &[
-    "memcpy", "memmove", "memset", "memcmp", "strlen", "strcmp", "strcpy", "malloc", "calloc",
-    "realloc", "free", "new", "delete", "read", "write", "close",
-];
-const LIBRARY_PLACES: &[&str] = &["libtsan", "compiler-rt", "/include/c++/", "/library/"];
 /// Both names must fit into a signature.
 const NAME_CHARS: usize = 100;
 /// Stands for a stack that the detector could not restore.
 const UNKNOWN: &str = "an unknown function";
 
-/// A reported data race.
+/// A reported data race, or the misuse of a mutex.
 pub struct Race {
-    /// The product's innermost function of each access. They are sorted, since either may come first.
-    functions: [String; 2],
-    /// The report, up to the end of the second stack.
+    /// The kind of bug, with the product's innermost function of each stack.
+    pub cause: String,
+    /// For a race: `between F and G`, with the names that earlier versions chose.
+    pub released: Option<String>,
+    /// The report, up to the end of those stacks.
     pub stacks: Vec<String>,
 }
 
 impl Race {
-    /// The offset at which a report begins in this line.
+    /// The offset in this line at which a report begins that proves a bug.
     pub fn start(line: &str) -> Option<usize> {
-        BANNERS.iter().filter(|it| line.contains(**it)).find_map(|it| line.find(it))
+        if !line.contains("WARNING: ") {
+            return None;
+        }
+        let Some((margin, kind)) = line.split_once(TSAN_BANNER) else {
+            return line.find(GO_BANNER);
+        };
+        RACES.iter().chain(MISUSES).any(|it| kind.starts_with(it)).then_some(margin.len())
+    }
+
+    /// Whether the line begins a report that only suggests a bug, such as a lock-order inversion.
+    pub fn is_suggested(line: &str) -> bool {
+        line.contains(TSAN_BANNER) && Race::start(line).is_none()
     }
 
     /// Reads a report that begins in the first line.
@@ -62,95 +68,78 @@ impl Race {
 
         // A wrapper may put a label before each line.
         let margin = Race::start(&lines[0])?;
-        let is_labelled = lines.get(1).is_some_and(|it| !is_heading(it));
+        let is_labelled =
+            lines.get(1).is_some_and(|it| !is_heading(it) && !it.starts_with("    #"));
         let margin = if is_labelled { margin } else { 0 };
         let bare = Vec::from_iter(lines.iter().map(|it| it.get(margin..).unwrap_or_default()));
 
-        let (mut functions, mut end) = ([UNKNOWN; 2].map(str::to_owned), 1);
-        let headings = (1..bare.len()).filter(|at| is_heading(bare[*at]));
-        for (heading, name) in headings.zip(&mut functions) {
-            let stack = bare[heading + 1..].iter().take_while(|it| !it.trim().is_empty());
-            end = heading + 1 + stack.clone().count();
-
-            let frames = stack.filter_map(|it| Frame::of(it));
-            if let Some(frame) = frames.min_by_key(|it| it.is_library) {
-                *name = truncate(&frame.name, NAME_CHARS);
-            }
+        if let Some(misuse) = MISUSES.iter().find(|it| lines[0].contains(**it)) {
+            let (frames, end) = stack_after(&bare, 0);
+            let cause = format!("{MUTEX_MISUSE} in {} ({misuse})", name(&frames));
+            return Some(Race { cause, released: None, stacks: lines[..end].to_vec() });
         }
 
-        functions.sort();
-        (end > 1).then(|| Race { functions, stacks: lines[..end].to_vec() })
+        let (mut accesses, mut end) = ([Vec::new(), Vec::new()], 1);
+        let headings = (1..bare.len()).filter(|at| is_heading(bare[*at]));
+        for (heading, frames) in headings.zip(&mut accesses) {
+            (*frames, end) = stack_after(&bare, heading);
+        }
+
+        (end > 1).then(|| Race {
+            cause: format!("{RACE} {}", between(&accesses, name)),
+            released: Some(between(&accesses, released_name)),
+            stacks: lines[..end].to_vec(),
+        })
     }
 }
 
+/// The words that follow the banner in a finding. Known failures may quote the released ones.
 impl std::fmt::Display for Race {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "between {}", self.functions.join(" and "))
+        match &self.released {
+            Some(released) if self.cause.ends_with(released) => f.write_str(released),
+            Some(released) => write!(f, "{released}, that is, a {}", self.cause),
+            None => write!(f, "is a {}", self.cause),
+        }
     }
+}
+
+/// The frames below a heading, and the index of the line after them.
+fn stack_after(lines: &[&str], heading: usize) -> (Vec<Frame>, usize) {
+    let start = heading + 1;
+    let end = start + lines[start..].iter().take_while(|it| !it.trim().is_empty()).count();
+    ((start..end).filter_map(|at| Frame::of(&lines[at..end])).collect(), end)
+}
+
+/// The names are sorted, since either access may come first.
+fn between(accesses: &[Vec<Frame>; 2], name: fn(&[Frame]) -> String) -> String {
+    let mut names = accesses.each_ref().map(|it| truncate(&name(it), NAME_CHARS));
+    names.sort();
+    format!("between {}", names.join(" and "))
+}
+
+/// The product's innermost function. An access in a dependency may be the fault of either, so both
+/// are named.
+fn name(frames: &[Frame]) -> String {
+    let Some(own) = frames.iter().min_by_key(|it| it.origin) else { return UNKNOWN.to_owned() };
+    match frames.iter().find(|it| it.origin != Origin::Toolchain) {
+        Some(inner) if inner.origin != own.origin => {
+            format!("{} via {}", own.distinct_name(), inner.distinct_name())
+        }
+        _ => own.distinct_name(),
+    }
+}
+
+fn released_name(frames: &[Frame]) -> String {
+    frames.iter().min_by_key(|it| it.is_listed).map_or(UNKNOWN, |it| &it.name).to_owned()
 }
 
 /// Whether the line is like `Previous write of size 4 at 0x7b by thread T1:`.
 fn is_heading(line: &str) -> bool {
     let line = line.trim().to_lowercase();
     let access = line.trim_start_matches("previous ").trim_start_matches("atomic ");
-    (access.starts_with("read ") || access.starts_with("write ")) && access.contains(" by ")
-}
-
-struct Frame {
-    name: String,
-    is_library: bool,
-}
-
-impl Frame {
-    /// Parses `path/package.function()`, or `#0 function(arguments) file:line (module+offset)`.
-    fn of(line: &str) -> Option<Frame> {
-        let is_library = |name: &str| LIBRARY_FUNCTIONS.iter().any(|it| name.starts_with(it));
-        let Some(numbered) = line.trim().strip_prefix('#') else {
-            let call = line.strip_prefix("  ")?.trim_end().strip_suffix("()")?;
-            let path = without_nested(call, ['[', ']']);
-            let name = path.rsplit('/').next()?.to_owned();
-            return Some(Frame { name, is_library: is_library(&path) });
-        };
-
-        let (_, frame) = numbered.split(" (BuildId: ").next()?.split_once(' ')?;
-        let (located, module) = frame.rsplit_once(" (")?;
-        let (declaration, _) = located.rsplit_once(' ')?;
-        let name = match declaration {
-            "<null>" => by_offset(module),
-            // The method of a Rust trait is `<Type as Trait>::method`.
-            _ if declaration.starts_with('<') => declaration.to_owned(),
-            _ => by_declaration(declaration),
-        };
-
-        let is_library = is_library(&name)
-            || INTERCEPTORS.contains(&name.as_str())
-            || LIBRARY_PLACES.iter().any(|it| frame.contains(it));
-        Some(Frame { name, is_library })
-    }
-}
-
-/// The name of a C++ function, without its result, template arguments and parameters.
-fn by_declaration(declaration: &str) -> String {
-    let plain = without_nested(&without_nested(declaration, ['(', ')']), ['<', '>']);
-    plain.rsplit(' ').find(|it| *it != "const").unwrap_or(declaration).to_owned()
-}
-
-/// Names a frame without a symbol. Signatures drop numbers, so each digit becomes a letter.
-fn by_offset(module: &str) -> String {
-    let (module, offset) = module.trim_end_matches(')').rsplit_once("+0x").unwrap_or((module, ""));
-    let letters = offset.chars().filter_map(|it| char::from_digit(it.to_digit(16)? + 16, 36));
-    format!("{module}+{}", String::from_iter(letters))
-}
-
-fn without_nested(text: &str, [open, close]: [char; 2]) -> String {
-    let mut depth = 0_usize;
-    let is_outside = |it: &char| {
-        depth += usize::from(*it == open);
-        let is_outside = depth == 0;
-        depth = depth.saturating_sub(usize::from(*it == close));
-        is_outside
-    };
-    text.chars().filter(is_outside).collect()
+    ["read ", "write ", "read-only ", "modifying "].iter().any(|it| access.starts_with(it))
+        && access.contains(" by ")
 }
 
 #[cfg(test)]
@@ -204,6 +193,55 @@ Goroutine 8 (running) created at:
             let found = race(report).unwrap();
             assert_eq!(found.to_string(), format!("between {functions}"));
             assert_eq!(found.stacks.len(), lines);
+        }
+    }
+
+    #[test]
+    fn the_file_of_a_go_frame_tells_whose_it_is() {
+        for (function, file, expected) in [
+            ("math/rand.Intn", "/usr/lib/go-1.22/src/math/rand/rand.go", "main.put"),
+            ("net/http.Header.Set", "net/http/header.go", "main.put"),
+            ("time.now", "/go/pkg/mod/golang.org/toolchain@v0.0.1/src/time/time.go", "main.put"),
+            ("a.org/lru.Add", "/go/pkg/mod/a.org/lru@v1.0.0/lru.go", "main.put via lru.Add"),
+            ("a.org/lru.Add", "/db/vendor/a.org/lru/lru.go", "main.put via lru.Add"),
+            ("db/log.Add", "/src/log/log.go", "log.Add"),
+            ("container/pool.Add", "/home/a/pool/pool.go", "pool.Add"),
+            ("main.serve.func2.1", "/db/main.go", "main.serve.func@2.1"),
+        ] {
+            let frames = format!("  {function}()\n      {file}:7 +0x1\n  main.put()");
+            let found = race(&GO.replace("  main.put()", &frames)).unwrap();
+            assert_eq!(found.cause, format!("data race between {expected} and store.(*Tree).get"));
+        }
+    }
+
+    #[test]
+    fn a_native_frame_is_told_by_its_file_and_a_lambda_by_its_number_or_line() {
+        for (frame, expected, released) in [
+            ("boost::put() /usr/include/boost/a.hpp:3 (a", "append", "boost::put"),
+            ("adler <null> (libz.so.1", "append", "adler"),
+            ("core::Log::add() /db/library/a.cc:3 (a", "core::Log::add", "append"),
+            ("operator() /db/a.cc:18 (a", "a.cc:operator@18", "operator"),
+            ("a::{{closure}} /db/a.rs:9:5 (a", "a.rs:a::{{closure}}@9", "a::{{closure}}"),
+            ("a()::$_1::operator()() const /a.cc:3 (a", "a::$_::operator@1", "a::$_1::operator"),
+        ] {
+            let found = race(&TSAN.replace("memcpy <null> (a", frame)).unwrap();
+            assert_eq!(found.cause, format!("data race between {expected} and db::Table::get"));
+            assert!(found.released.unwrap().split(' ').any(|it| it == released), "{frame}");
+        }
+    }
+
+    #[test]
+    fn only_a_report_that_proves_a_bug_is_read() {
+        let cause = |text: &str| race(text).map(|it| it.cause);
+        assert_eq!(cause(&TSAN.replace("data race", "heap-use-after-free")), cause(TSAN));
+
+        let stack = "    #0 pthread_mutex_unlock <null> (a+0x1)\n    #1 put /a.c:4 (a+0x2)\n";
+        let report = |kind| format!("{TSAN_BANNER}{kind} (pid=1)\n{stack}");
+        let misuse = cause(&report("unlock of an unlocked mutex (or by a wrong thread)"));
+        assert_eq!(misuse.unwrap(), "mutex misuse in put (unlock of an unlocked mutex)");
+
+        for text in ["lock-order-inversion (potential deadlock)", "thread leak"].map(report) {
+            assert!(cause(&text).is_none() && Race::is_suggested(&text));
         }
     }
 

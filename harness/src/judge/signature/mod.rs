@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::run::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
 use super::{ASSERTIONS, AVAILABILITY, COMMANDS, CheckerChoice, LIVENESS, REGRESSION, REPLICAS};
 use crate::host::crash_log;
+pub use crate::host::crash_log::RACE;
 use crate::manifest::{Crash, OMITTED};
 use crate::secrets::seen;
 
@@ -31,9 +32,6 @@ pub const OTHER: &str = "other";
 
 /// The anomaly of a replica that stays unavailable.
 pub const UNANSWERED: &str = "unanswered";
-
-/// Begins the cause of a data race.
-pub const RACE: &str = "data race";
 
 /// The check names under which a soak reports exceeded performance limits.
 pub const THRESHOLDS: [&str; 3] = ["outage", "latency", "throughput"];
@@ -125,7 +123,7 @@ impl Signature {
                 .is_some_and(|it| !it.to_lowercase().contains("warn"));
         let offset = crash.offset.map(|it| format!(" [offset {it}]")).unwrap_or_default();
         let cause = text::of(&format!("{} in {}{offset}", crash.signal, crash.place));
-        (!has_reason && !crash_log::is_distinctive(log, &crash.place))
+        (!has_reason && !crash.place.is_empty() && !crash_log::is_distinctive(log, &crash.place))
             .then(|| Signature::new(CRASH, cause))
     }
 
@@ -145,7 +143,13 @@ impl Signature {
 
     /// The signature of a data race between these functions.
     pub(super) fn of_race(race: &crash_log::Race) -> Signature {
-        Signature::new(LOG_ALARMS, text::of(&format!("{RACE} {race}")))
+        Signature::new(LOG_ALARMS, text::of(&race.cause))
+    }
+
+    /// The signature that earlier versions gave to a race, if it is another.
+    pub(super) fn released_of_race(race: &crash_log::Race) -> Option<Signature> {
+        let cause = text::of(&format!("{RACE} {}", race.released.as_ref()?));
+        Some(Signature::new(LOG_ALARMS, cause)).filter(|it| *it != Signature::of_race(race))
     }
 
     pub(super) fn is_crash(&self) -> bool {
@@ -158,7 +162,7 @@ impl Signature {
     }
 
     pub fn is_race(&self) -> bool {
-        self.check == LOG_ALARMS && self.cause.starts_with(RACE)
+        self.check == LOG_ALARMS && text::is_of_race_detector(&self.cause)
     }
 
     /// The name of its check.
@@ -251,7 +255,7 @@ impl Signature {
     /// Whether two failures of one check share at least half of the words of the shorter.
     pub fn resembles(&self, other: &Signature) -> bool {
         // Every race has the same words around its two functions.
-        let [own, others] = [self, other].map(|it| match it.is_race() {
+        let [own, others] = [self, other].map(|it| match it.cause.starts_with(RACE) {
             true => it.cause.split(" between ").skip(1).flat_map(|it| it.split(" and ")).collect(),
             false => std::collections::BTreeSet::from_iter(it.cause.split_whitespace()),
         });

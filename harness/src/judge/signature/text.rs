@@ -8,6 +8,7 @@ use std::sync::LazyLock;
 
 use regex_lite::Regex;
 
+use crate::host::crash_log::{MUTEX_MISUSE, RACE};
 use crate::manifest::OMITTED;
 use crate::words::without_numbers;
 
@@ -17,6 +18,9 @@ const CHARS_MAX: usize = 240;
 const INPUT_BYTES_MAX: usize = 4_096;
 /// In a pattern, matches any text. It is removed from messages.
 const WILDCARD: char = '*';
+
+/// The number or the line that tells an anonymous function in a race from its siblings.
+static ANONYMOUS: LazyLock<Regex> = LazyLock::new(|| regex(r"@[0-9][0-9.]*"));
 
 fn regex(pattern: &str) -> Regex {
     Regex::new(pattern).expect("a constant pattern")
@@ -36,7 +40,9 @@ pub fn of_verdict(reason: &str) -> String {
 /// Replaces the source line or the offset in a cause with a wildcard.
 pub fn with_any_line(cause: &str) -> String {
     static LINE: LazyLock<Regex> = LazyLock::new(|| regex(r" \[(line|offset) [0-9]+\]$"));
-    if cause.ends_with(']') {
+    if is_of_race_detector(cause) {
+        ANONYMOUS.replace_all(cause, "@*").into_owned()
+    } else if cause.ends_with(']') {
         LINE.replace(cause, " [$1 *]").into_owned()
     } else {
         cause.to_owned()
@@ -56,13 +62,31 @@ pub fn of_pattern(message: &str) -> String {
     // `panic: panic: 1`. Each round shortens the text or removes digits. Real messages need two
     // rounds.
     for _ in 0..CHARS_MAX {
-        let next = truncated(without_role(&without_numbers(&without_envelope(&text))));
+        let next = truncated(without_role(&without_values(&without_envelope(&text))));
         if next == text {
             break;
         }
         text = next;
     }
     text + place
+}
+
+pub fn is_of_race_detector(cause: &str) -> bool {
+    cause.starts_with(RACE) || cause.starts_with(MUTEX_MISUSE)
+}
+
+/// Removes all numbers but those of [`ANONYMOUS`] functions.
+fn without_values(text: &str) -> String {
+    if !is_of_race_detector(text) || !ANONYMOUS.is_match(text) {
+        return without_numbers(text);
+    }
+
+    let words = text.split_whitespace().map(|word| {
+        let (name, number) =
+            word.split_at(ANONYMOUS.find(word).map_or(word.len(), |it| it.start()));
+        without_numbers(name) + number
+    });
+    Vec::from_iter(words).join(" ")
 }
 
 /// Extracts the message from a structured log record, or strips a runtime's prefix such as

@@ -9,16 +9,9 @@ use rustc_hash::FxHashSet;
 use super::dwarf::{Frame, Source};
 use super::names::{Name, is_standard};
 use super::text::Text;
+use crate::origin::{is_interpreter, is_listed, is_of_system, is_own_file};
 use crate::symbols::NoSites;
 
-// In these lists, a trailing `*` matches any suffix.
-const INTERPRETERS: &str = "java libjvm libjli python libpython pypy libpypy* node nodejs libnode \
-    deno bun beam erlexec erl_child_setup ruby libruby perl libperl php php-fpm libphp dotnet \
-    libcoreclr libclrjit libhostfxr libhostpolicy libSystem lua luajit libluajit";
-const SYSTEM: &str = "sh bash dash zsh ksh busybox coreutils env ld-linux* ld-musl* libc libm libdl \
-    librt libpthread libresolv libutil libnss_* libstdc++ libc++* libgcc_s libgomp libatomic \
-    libunwind libssl libcrypto libz libzstd liblz4 liblzma libtinfo* libreadline libjemalloc \
-    libtcmalloc* libmimalloc libasan libtsan libubsan";
 const CRATES: &str = "__rustc std_detect panic_* compiler_builtins addr2line gimli object adler* \
     miniz_oxide rustc_demangle hashbrown memchr libc tokio* mio futures* async_* serde* bytes \
     parking_lot* lock_api crossbeam* rayon* hyper* h2 http* tower* tonic prost rustls* ring \
@@ -28,38 +21,17 @@ const C_RUNTIME: &str = "__* _start _init _fini _dl_* _GLOBAL_* _Unwind_* _obsta
     register_tm_clones deregister_tm_clones atexit std::* operator je_* _rjem_* mi_* _mi_* tc_* \
     tcmalloc::* malloc calloc realloc free abort";
 
-fn is_listed(list: &str, name: &str) -> bool {
-    list.split(' ').any(|it| it.strip_suffix('*').map_or(it == name, |stem| name.starts_with(stem)))
-}
-
 /// Returns the reason to reject a file, if its path shows that it is not part of the product.
 pub(in crate::symbols) fn refusal(path: &Path, file_name: &str) -> Option<NoSites> {
-    let stem = file_name.split('.').next().unwrap_or_default();
-    let is_named = |list| {
-        let unversioned = stem.trim_end_matches(|it: char| it.is_ascii_digit() || it == '-');
-        // `node1` is more likely a product than a version of Node.js.
-        is_listed(list, stem) || (unversioned != "node" && is_listed(list, unversioned))
-    };
     let is_library = file_name.contains(".so");
     let is_module = path.iter().any(|it| it == "lib-dynload" || it == "site-packages")
         || path.with_file_name("libjava.so").exists();
     let is_installed =
         ["/lib", "/lib64", "/usr/lib", "/usr/lib64"].iter().any(|it| path.starts_with(it));
-    if is_named(INTERPRETERS) || (is_library && is_module) {
+    if is_interpreter(file_name) || (is_library && is_module) {
         return Some(NoSites::Interpreter);
     }
-    (is_named(SYSTEM) || (is_library && is_installed)).then_some(NoSites::Foreign)
-}
-
-/// Whether a source file is outside toolchains, system headers, Cargo's registry and bundled
-/// allocators.
-pub(super) fn is_own_file(file: &str) -> bool {
-    let toolchains =
-        ["/registry/src/", "/rustlib/src/", "/include/c++/", "/lib/gcc/", "/usr/include/"];
-    let anywhere =
-        toolchains.iter().chain(&["/jemalloc/", "/mimalloc/", "/tcmalloc/", "/gperftools/"]);
-    !["/rustc/", "/rust/deps/", "library/"].iter().any(|it| file.starts_with(it))
-        && !anywhere.into_iter().any(|it| file.contains(it))
+    (is_of_system(file_name) || (is_library && is_installed)).then_some(NoSites::Foreign)
 }
 
 /// What is known about the product in one binary.

@@ -1,6 +1,7 @@
 //! Attributes the crash of a process to the exit of its node, or records that the node survived it.
 
-use nix::sys::signal::Signal;
+use std::time::Duration;
+
 use protocol::NodeId;
 use tracer::Exit;
 
@@ -31,32 +32,54 @@ impl Traced {
         self.sim.records.write(|recorder| {
             recorder.update(|manifest| {
                 manifest.internal.child_crashes.retain(|it| it.time != time || it.crash != crash);
-                manifest.internal.crashes.push(crash);
+                manifest.internal.crashes.extend(Some(crash).filter(|it| !it.place.is_empty()));
             })
         });
     }
 
     pub(super) fn record_child_crashes(&mut self) {
-        for node in &self.nodes {
-            let crashes = node.program.map(|it| self.machine.take_child_crashes(it));
-            for child in crashes.into_iter().flatten() {
-                let log_tail = self.sim.records.recorder.log_tail(&node.id);
-                let record = ChildCrash {
-                    time: child.crash.time,
-                    excuse: self.excuse(node, &child, &log_tail),
-                    crash: of_node(&node.id, node.incarnation, child.crash),
-                    executable: child.executable,
-                    log_tail,
-                };
-                add(&mut self.sim.records, record);
+        for at in 0..self.nodes.len() {
+            let crashes = self.nodes[at].program.map(|it| self.machine.take_child_crashes(it));
+            crashes.into_iter().flatten().for_each(|child| self.record_child_crash(at, child));
+        }
+    }
+
+    fn record_child_crash(&mut self, at: usize, mut child: tracer::ChildCrash) {
+        // Without a frame of the product, only a fatal signal or the runtime's report shows a crash.
+        let has_place = !child.crash.place.is_empty();
+        if let (Exit::Code(code), false) = (child.crash.exit, has_place) {
+            if crash_log::is_crash(code, &child.stderr, Duration::from_nanos(child.silence)) {
+                child.crash.signal = 0;
+            } else if child.crash.signal == 0 {
+                return;
+            } else {
+                child.is_of_server = false;
             }
+        }
+
+        let node = &self.nodes[at];
+        let log_tail = match has_place || child.stderr.is_empty() {
+            true => self.sim.records.recorder.log_tail(&node.id),
+            false => crash_log::excerpt(&child.stderr),
+        };
+        let record = ChildCrash {
+            time: child.crash.time,
+            excuse: self.excuse(node, &child, &log_tail),
+            crash: of_node(&node.id, node.incarnation, child.crash.clone()),
+            executable: child.executable,
+            log_tail,
+        };
+        add(&mut self.sim.records, record);
+
+        if child.is_of_server {
+            self.nodes[at].child_crash = Some(child.crash);
         }
     }
 
     /// Why the crash of a child process is no finding.
     fn excuse(&self, node: &Node, child: &tracer::ChildCrash, log: &[String]) -> Option<String> {
-        let status = ExitStatus::Signal { signal: child.crash.signal, core: false };
-        let excuse = if !child.is_of_server || child.crash.place.is_empty() {
+        let status = status_of(&child.crash);
+        let excuse = if !child.is_of_server {
             Some("it is not known to run the product's own code")
         } else if child.was_sent {
             Some("another process sent the signal")
@@ -101,11 +124,19 @@ fn has_caused(crash: &tracer::Crash, status: ExitStatus, now: Nanos) -> bool {
     now <= crash.time + delay
 }
 
+/// The signal of a crash, or else its exit code.
+fn status_of(crash: &tracer::Crash) -> ExitStatus {
+    match (crash.signal, crash.exit) {
+        (0, Exit::Code(code)) => ExitStatus::Code { code },
+        (signal, _) => ExitStatus::Signal { signal, core: false },
+    }
+}
+
 fn of_node(node: &NodeId, incarnation: u32, crash: tracer::Crash) -> Crash {
     Crash {
         node: node.clone(),
         incarnation,
-        signal: Signal::try_from(crash.signal).map_or("a signal", Signal::as_str).to_owned(),
+        signal: status_of(&crash).to_string(),
         was_handled: crash.was_handled,
         place: crash.place,
         offset: crash.offset,

@@ -64,6 +64,8 @@ pub(super) struct Node {
     pub(super) has_crash_point: bool,
     /// It was sent SIGTERM.
     pub(super) is_terminating: bool,
+    /// The latest crash of a server among its children, whose exit a wrapper may pass on.
+    pub(super) child_crash: Option<tracer::Crash>,
     pub(super) stop_signal: StopSignal,
     pub(super) health: HealthPoller,
     pub(super) surveyor: Option<Surveyor>,
@@ -248,6 +250,7 @@ impl Traced {
             main_pid: None,
             has_crash_point: false,
             is_terminating: false,
+            child_crash: None,
             stop_signal: StopSignal::default(),
             senders: BTreeSet::new(),
             health: HealthPoller::new(launcher.health_check(id, &read).with_status()),
@@ -590,8 +593,9 @@ impl Traced {
 
     /// Records a node's exit and reports it one network latency later.
     pub(super) fn ended(&mut self, at: usize, status: ExitStatus, by_us: bool) {
-        let Node { id, incarnation, program, senders, .. } = &mut self.nodes[at];
-        let crash = program.and_then(|it| self.machine.take_crash(it));
+        let Node { id, incarnation, program, senders, child_crash, .. } = &mut self.nodes[at];
+        let located = program.and_then(|it| self.machine.take_crash(it));
+        let unlocated = child_crash.take().filter(|it| it.place.is_empty());
         match program.take().and_then(|program| self.machine.take_power_loss(program)) {
             Some(loss) => self.sim.power_losses.insert(id.clone(), power_loss::evidence(&loss)),
             None => self.sim.power_losses.remove(id),
@@ -599,7 +603,8 @@ impl Traced {
         let event =
             self.sim.exited(id.clone(), *incarnation, status, by_us, senders.contains(incarnation));
         let (id, incarnation) = (id.clone(), *incarnation);
-        self.attribute_crash(&event, crash);
+        self.attribute_crash(&event, located);
+        self.attribute_crash(&event, unlocated);
 
         let hung_up = self.stdio.iter_mut().flat_map(|it| it.router.ended(&id, incarnation));
         for event in hung_up.chain([event]) {
