@@ -102,7 +102,7 @@ impl Difference<'_> {
     }
 
     /// For lists of different lengths: the elements that only each of them has.
-    fn surpluses(&self) -> Option<[Vec<&Json>; 2]> {
+    pub fn surpluses(&self) -> Option<[Vec<&Json>; 2]> {
         let [one, other] = [self.values[0]?.as_array()?, self.values[1]?.as_array()?];
         (one.len() != other.len()).then(|| [surplus(one, other), surplus(other, one)])
     }

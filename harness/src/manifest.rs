@@ -206,6 +206,9 @@ pub struct Internal {
     /// Whether the final comparison awaits an unavailable replica; see [`Quirks`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_replicas: bool,
+    /// Whether the workload `api` compares blank lines; see [`Quirks`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub compares_blank_lines: bool,
     /// `model.needs_majority`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_majority: bool,
@@ -307,6 +310,7 @@ pub struct OpenBug {
 pub struct Crash {
     pub node: NodeId,
     pub incarnation: u32,
+    /// For a child that panicked, its exit code, as in `exit code 2`.
     pub signal: String,
     pub was_handled: bool,
     pub place: String,

@@ -8,6 +8,7 @@ mod fields;
 mod locality;
 mod scanner;
 mod states;
+mod volatility;
 
 use std::time::Duration;
 
@@ -129,7 +130,12 @@ impl Rounds {
             requested: None,
             writes: Writes::default(),
             timers: Timers::default(),
-            scanner: Scanner::new(own.api.clone(), plan.clients.count + 1, plan.clients.op_timeout),
+            scanner: Scanner::new(
+                own.api.clone(),
+                plan.clients.count + 1,
+                plan.clients.op_timeout,
+                plan.quirks,
+            ),
             states: States::new(own.api.clone()),
             locality: None,
             is_complete: false,

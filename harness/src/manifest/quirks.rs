@@ -39,6 +39,8 @@ pub struct Quirks {
     pub no_node_surveys: bool,
     /// The final comparison does not wait until the recovery limit for an unavailable replica.
     pub short_comparison: bool,
+    /// The workload `api` does not compare the blank lines of replies.
+    pub no_blank_lines: bool,
 }
 
 impl Manifest {
@@ -59,6 +61,7 @@ impl Manifest {
             spared_test_hosts: predates_service,
             no_node_surveys: !self.internal.surveys_nodes,
             short_comparison: !self.internal.awaits_replicas,
+            no_blank_lines: !self.internal.compares_blank_lines,
         }
     }
 }

@@ -27,6 +27,9 @@ pub struct StateResults {
     pub unconfirmed: BTreeSet<String>,
     /// The paths that changed on an idle cluster.
     pub volatile: BTreeSet<String>,
+    /// The first change across a recovery at such a path, of a key that never changed by itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unexplained: Option<DifferingField>,
     /// The fences that no node showed after a recovery.
     pub lost_fences: u64,
     /// `None` if the run ended before the final comparison did.

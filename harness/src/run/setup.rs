@@ -223,6 +223,7 @@ impl Prepared {
         manifest.internal.awaits_events = !self.quirks.busy_polls;
         manifest.internal.surveys_nodes = !self.quirks.no_node_surveys;
         manifest.internal.awaits_replicas = !self.quirks.short_comparison;
+        manifest.internal.compares_blank_lines = !self.quirks.no_blank_lines;
         manifest.internal.needs_majority = self.built.system.model.needs_majority;
         manifest.internal.commit = release::commit().map(str::to_owned);
         manifest.internal.draws_datagram_faults = !self.quirks.no_datagram_faults

@@ -10,9 +10,24 @@ use crate::manifest::DifferingField;
 use crate::programs::runner::shows_fence;
 use crate::system::api::{Api, Read};
 
-/// The first difference at each general path. Refusals are all alike, since they may name their
-/// node, and so are two fences.
+/// The first difference at each general path.
 pub fn differing(api: &Api, samples: [&Sample; 2]) -> Vec<DifferingField> {
+    let (mut all, mut paths) = (Vec::new(), BTreeSet::new());
+    each_difference(api, samples, |field, _| {
+        if paths.insert(field.path.clone()) {
+            all.push(field);
+        }
+    });
+    all
+}
+
+/// Visits every difference. Refusals are all alike, since they may name their node, and so are two
+/// fences.
+pub fn each_difference(
+    api: &Api,
+    samples: [&Sample; 2],
+    mut visit: impl FnMut(DifferingField, &Difference<'_>),
+) {
     let [one, other] = samples;
     let is_fence = |found: &Difference<'_>| {
         let shows = |(value, sample): (Option<&Json>, &Sample)| {
@@ -21,23 +36,26 @@ pub fn differing(api: &Api, samples: [&Sample; 2]) -> Vec<DifferingField> {
         one.fence != other.fence && found.values.into_iter().zip(samples).all(shows)
     };
 
-    let (mut all, mut paths) = (Vec::new(), BTreeSet::new());
-    for (read, values) in api.reads.iter().zip(one.values.iter().zip(&other.values)) {
-        let [one, other] = match values {
+    let values = one.values.iter().zip(&other.values);
+    for (at, (read, values)) in api.reads.iter().zip(values).enumerate() {
+        let [first, second] = match values {
             (Err(_), Err(_)) => continue,
-            (one, other) if one == other => continue,
+            (one, other) if one == other => [Json::Null, Json::Null],
             (one, other) => [one, other]
                 .map(|it| it.clone().unwrap_or_else(|why| format!("refused: {why}").into())),
         };
+        let mut found = difference::between(&first, &second);
+        found.retain(|it| !is_fence(it));
 
-        let found = difference::between(&one, &other).into_iter().filter(|it| !is_fence(it));
-        all.extend(
-            found
-                .map(|it| field(api, samples, read, &it))
-                .filter(|it| paths.insert(it.path.clone())),
+        // Any other difference may have moved the blank lines.
+        let lines = one.lines.get(&at).zip(other.lines.get(&at)).filter(|_| found.is_empty());
+        let lists = lines.and_then(|(one, other)| one.difference(other));
+        found.extend(
+            lists.iter().map(|it| Difference { path: Vec::new(), values: it.each_ref().map(Some) }),
         );
+
+        found.iter().for_each(|it| visit(field(api, samples, read, it), it));
     }
-    all
 }
 
 fn field(api: &Api, samples: [&Sample; 2], read: &Read, found: &Difference<'_>) -> DifferingField {

@@ -1,5 +1,6 @@
 //! Reads the states of nodes, one after the other.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,8 +11,9 @@ use serde_json::Value as Json;
 
 use crate::coordinator::event::{Action, ClientIndex, Nanos};
 use crate::coordinator::replicas::Reader;
+use crate::manifest::Quirks;
 use crate::programs::runner::{Answer, Request, shows_fence};
-use crate::system::api::{Api, Read};
+use crate::system::api::{Api, Lines, Read};
 use crate::words::truncate;
 
 const REPLY_CHARS: usize = 200;
@@ -24,6 +26,8 @@ pub struct Sample {
     pub fence: u64,
     /// For each read, its value or its refusal.
     pub values: Vec<Result<Json, String>>,
+    /// By the index of the read, for plain replies.
+    pub lines: BTreeMap<usize, Lines>,
 }
 
 #[derive(Clone, Debug)]
@@ -37,6 +41,7 @@ pub enum Reading {
 
 pub struct Scanner {
     api: Arc<Api>,
+    quirks: Quirks,
     pub reader: Reader,
     fence: u64,
     /// The nodes that remain, the next one last.
@@ -45,11 +50,16 @@ pub struct Scanner {
 }
 
 impl Scanner {
-    pub fn new(api: Arc<Api>, client: ClientIndex, op_timeout: Duration) -> Scanner {
+    pub fn new(
+        api: Arc<Api>,
+        client: ClientIndex,
+        op_timeout: Duration,
+        quirks: Quirks,
+    ) -> Scanner {
         // The runner applies the timeout to each command.
         let timeout = op_timeout.saturating_mul(api.reads.len() as u32 + 3);
         let reader = Reader::new(client).with_timeout(timeout);
-        Scanner { api, reader, fence: 0, queue: Vec::new(), readings: Vec::new() }
+        Scanner { api, quirks, reader, fence: 0, queue: Vec::new(), readings: Vec::new() }
     }
 
     pub fn is_idle(&self) -> bool {
@@ -106,6 +116,12 @@ impl Scanner {
         self.readings.push((node, reading));
     }
 
+    fn lines(&self, answers: &[Answer]) -> BTreeMap<usize, Lines> {
+        let all = self.api.reads.iter().zip(answers).enumerate();
+        let compared = all.filter(|(_, (_, it))| !it.is_refused && !self.quirks.no_blank_lines);
+        compared.filter_map(|(at, (read, it))| Some((at, read.lines(&it.text)?))).collect()
+    }
+
     fn reading(&self, time: Nanos, node: &NodeId, answers: &[Answer]) -> Reading {
         let quoted = |it: &Answer| truncate(it.text.trim(), REPLY_CHARS);
         let value = |(read, it): (&Read, &Answer)| {
@@ -116,7 +132,13 @@ impl Scanner {
             [only] => Reading::Behind(quoted(only)),
             [_, reads @ .., last] if shows_fence(&last.text, self.fence) => {
                 let values = self.api.reads.iter().zip(reads).map(value).collect();
-                Reading::Shown(Sample { node: node.clone(), time, fence: self.fence, values })
+                Reading::Shown(Sample {
+                    node: node.clone(),
+                    time,
+                    fence: self.fence,
+                    values,
+                    lines: self.lines(reads),
+                })
             }
             _ => Reading::Failed("it showed the fence before its state, but not after it".into()),
         }

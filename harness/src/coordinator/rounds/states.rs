@@ -11,6 +11,7 @@ use protocol::NodeId;
 
 use super::fields::differing;
 use super::scanner::{Reading, Sample};
+use super::volatility::Volatility;
 use crate::coordinator::continuity::Epoch;
 use crate::coordinator::event::{Nanos, nanos};
 use crate::coordinator::replicas::CONVERGENCE_TIMEOUT;
@@ -34,6 +35,8 @@ pub struct Situation {
 struct Reference {
     sample: Sample,
     epoch: Epoch,
+    /// The first state after a recovery that differed from it.
+    changed: Option<Sample>,
 }
 
 pub struct States {
@@ -52,6 +55,7 @@ pub struct States {
     counted: Option<u64>,
     reference: Option<Reference>,
     suspicion: Option<Divergence>,
+    volatility: Volatility,
     /// The commands that were accepted before the first fault.
     accepted_in_calm: Option<u64>,
     pub results: StateResults,
@@ -75,6 +79,7 @@ impl States {
             counted: None,
             reference: None,
             suspicion: None,
+            volatility: Volatility::default(),
             accepted_in_calm: None,
             results: StateResults::default(),
         }
@@ -210,12 +215,21 @@ impl States {
 
     fn across_time(&mut self) -> Option<Divergence> {
         let reference = self.reference.as_ref().filter(|_| self.situation.healed_at.is_some())?;
-        let found = self.diverge([&reference.sample, self.samples().next()?], true)?;
-        if reference.epoch != self.situation.epoch {
-            return Some(found);
-        }
+        let latest = self.samples().next()?.clone();
+        let samples = [&reference.sample, &latest];
+        let found = self.diverge(samples, true);
 
-        list(&mut self.results.volatile, found);
+        if reference.epoch == self.situation.epoch {
+            self.volatility.add_idle(&self.api, samples);
+        } else if found.is_none() {
+            self.volatility.add_recovery(&self.api, samples);
+        } else {
+            self.reference.as_mut()?.changed.get_or_insert(latest);
+            return found;
+        }
+        self.results.unexplained = self.volatility.first_unexplained();
+
+        list(&mut self.results.volatile, found?);
         self.reference = None;
         None
     }
@@ -243,7 +257,15 @@ impl States {
             self.suspicion = Some(last);
         } else {
             list(&mut self.results.volatile, Divergence { fields: moving, ..last });
-            self.reference = None;
+            let latest = self.samples().next().cloned();
+            if let Some((reference, latest)) = self.reference.take().zip(latest) {
+                reference
+                    .changed
+                    .iter()
+                    .for_each(|it| self.volatility.add_idle(&self.api, [it, &latest]));
+                self.volatility.add_recovery(&self.api, [&reference.sample, &latest]);
+                self.results.unexplained = self.volatility.first_unexplained();
+            }
         }
     }
 
@@ -268,7 +290,8 @@ impl States {
         let is_settled = self.settled_at.is_some_and(|at| sample.time >= at);
         let Situation { healed_at, epoch, .. } = self.situation;
         if healed_at.is_some() && is_settled && is_repeated {
-            let before = self.reference.replace(Reference { sample: sample.clone(), epoch });
+            let before =
+                self.reference.replace(Reference { sample: sample.clone(), epoch, changed: None });
             self.results.across_recoveries += u64::from(before.is_some_and(|it| it.epoch != epoch));
         }
         self.previous = Some(sample);
@@ -280,7 +303,7 @@ mod tests {
     use super::*;
 
     /// Plays events after a first fence, one second apart. A reading is two characters, the values of
-    /// two nodes, in which `-` is a node without the fence.
+    /// two nodes, in which `-` is a node without the fence. It may also be the JSON that both return.
     fn play(events: &str) -> &'static str {
         let mut states =
             States::new(Arc::new(crate::system::api::tests::api().with_groups(&["ids"])));
@@ -295,9 +318,16 @@ mod tests {
             states.observe(now, is_healed, epoch);
 
             let fence = states.fence.unwrap_or(0);
+            let json = event.parse::<serde_json::Value>().ok();
             let reading = |(node, value): (NodeId, char)| {
-                let values = vec![Ok(value.to_string().into())];
-                let shown = Reading::Shown(Sample { node: node.clone(), time: now, fence, values });
+                let values = vec![Ok(json.clone().unwrap_or(value.to_string().into()))];
+                let shown = Reading::Shown(Sample {
+                    node: node.clone(),
+                    time: now,
+                    fence,
+                    values,
+                    lines: BTreeMap::new(),
+                });
                 (node, if value == '-' { Reading::Behind(String::new()) } else { shown })
             };
             match event {
@@ -310,7 +340,7 @@ mod tests {
                 "renew" => assert!(states.renew_lost_fence()),
                 "fence" => states.fenced(now, now),
                 "early" => states.fenced(now + 1, now),
-                _ if event.len() > 2 => {}
+                _ if event.len() > 2 && json.is_none() => {}
                 _ => states.add(
                     ["n1", "n2"]
                         .map(NodeId::new)
@@ -327,6 +357,7 @@ mod tests {
             StateResults { divergence: Some(_), .. } => "diverged",
             _ if states.suspicion.is_some() => "suspected",
             it if !it.unconfirmed.is_empty() => "unconfirmed",
+            it if it.unexplained.is_some() => "unexplained",
             it if !it.volatile.is_empty() => "volatile",
             it if !it.transient.is_empty() => "transient",
             it if it.across_recoveries > 0 => "survived",
@@ -354,7 +385,16 @@ mod tests {
             States::new(Arc::new(crate::system::api::tests::api().with_groups(&["ids"])));
         let reading = |(node, x, y): (&str, u8, u8)| {
             let values = vec![Ok(serde_json::json!({ "x": x, "y": y }))];
-            (node.into(), Reading::Shown(Sample { node: node.into(), time: 0, fence: 1, values }))
+            (
+                node.into(),
+                Reading::Shown(Sample {
+                    node: node.into(),
+                    time: 0,
+                    fence: 1,
+                    values,
+                    lines: BTreeMap::new(),
+                }),
+            )
         };
         states.add([("n1", 0, 0), ("n2", 1, 0), ("n3", 1, 1)].map(reading).into());
 
@@ -393,6 +433,27 @@ mod tests {
             ("fault timeout wait heal fence aa restart bb wait bb", "equal"),
             ("aa bb bb restart cc wait cc", "volatile"),
             ("aa restart bb wait cc", "volatile"),
+        ] {
+            assert_eq!(play(events), expected, "{events}");
+        }
+    }
+
+    #[test]
+    fn a_change_on_an_idle_cluster_explains_only_its_own_key() {
+        for (events, expected) in [
+            (r#"{"k1":1,"k2":1} {"k2":1} restart {}"#, "unexplained"),
+            (r#"{"k1":1,"k2":1} {"k1":2,"k2":1} restart {"k1":3,"k2":0}"#, "unexplained"),
+            (r#"{"k1":1,"k2":1} restart {"k1":2} wait {"k1":3}"#, "unexplained"),
+            ("[1,2,3] [2,3] restart [3]", "unexplained"),
+            ("[1] [1,2] restart []", "unexplained"),
+            (r#"{"k1":1,"k2":1} {"k2":1} restart {"k2":1}"#, "volatile"),
+            (r#"{"k1":1} {} command fence {"k1":2} restart {}"#, "volatile"),
+            (r#"{"k1":1,"k2":9} {"k2":9} restart {"k2":8} {"k2":7}"#, "volatile"),
+            ("[1] [1,2] restart [1,2,3]", "volatile"),
+            (
+                r#"[{"t":9},{"t":9}] [{"t":8},{"t":8}] command fence [0,0,{"t":9}] restart [0,0,{"t":8}]"#,
+                "volatile",
+            ),
         ] {
             assert_eq!(play(events), expected, "{events}");
         }

@@ -36,6 +36,17 @@ pub fn check(manifest: &Manifest, earlier: &[Check]) -> Option<Check> {
         });
     }
 
+    if let Some(field) = &results.unexplained {
+        let (place, [before, after]) = (field.place(), &field.values);
+        let reason = format!(
+            "{place}{before} became {after} across a restart or an action; but it may have expired, because other keys of `{}` changed on an idle cluster",
+            field.path
+        );
+        return Some(unknown(reason).with_advice(
+            "List the keys that change by themselves in `ignore`, or choose expiry times below `settle` or beyond the run.",
+        ));
+    }
+
     let is_stuck =
         earlier.iter().any(|it| it.name == LIVENESS && it.verdict == CheckVerdict::Violation);
     let is_explained = is_stuck || !manifest.exits.is_empty();

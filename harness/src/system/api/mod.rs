@@ -15,7 +15,7 @@ use super::{ClientCommand, System};
 use crate::net::Ports;
 use crate::words::truncate;
 use read::Selector;
-pub use read::{Read, parse};
+pub use read::{Lines, Read, parse};
 use table::GroupTable;
 pub use table::{Fence, Table, Tool};
 pub use template::{Mistake, SLOTS};

@@ -55,6 +55,37 @@ impl Selector {
     }
 }
 
+/// The lines of a plain reply, including the blank ones, which may be empty strings. Its
+/// [value](Read::value) lacks those, because pointers do not count them.
+#[derive(Clone, Debug)]
+pub struct Lines {
+    all: Vec<String>,
+    /// The positions of the ignored fields.
+    ignored: Vec<usize>,
+}
+
+impl Lines {
+    /// Both as lists, if they differ in their blank lines.
+    pub fn difference(&self, other: &Lines) -> Option<[Json; 2]> {
+        // An ignored field that only one node prints may come with a blank line.
+        if self.ignored != other.ignored || self.blanks().eq(other.blanks()) {
+            return None;
+        }
+
+        let both = [&self.all, &other.all];
+        let are_terminated = both.iter().all(|it| it.last().is_some_and(String::is_empty));
+        Some(both.map(|it| it[..it.len() - usize::from(are_terminated)].into()))
+    }
+
+    fn blanks(&self) -> impl Iterator<Item = (usize, &String)> {
+        self.all.iter().enumerate().filter(|(_, line)| is_blank(line))
+    }
+}
+
+fn is_blank(line: &str) -> bool {
+    line.trim().is_empty()
+}
+
 impl Read {
     /// The value of a reply, without ignored fields, and with unordered lists sorted.
     pub fn value(&self, reply: &str) -> Json {
@@ -62,9 +93,39 @@ impl Read {
         if self.normalise(&mut value, &mut Vec::new()) { value } else { Json::Null }
     }
 
+    /// `None` if the reply is a JSON document, or all its lines are ignored.
+    pub fn lines(&self, reply: &str) -> Option<Lines> {
+        let is_document = reply.trim_start().starts_with(['{', '['])
+            && serde_json::from_str::<serde::de::IgnoredAny>(reply).is_ok();
+        if is_document || self.ignores(&[]) || self.ignores(&[ANY.to_owned()]) {
+            return None;
+        }
+
+        let filled = reply.lines().filter(|it| !is_blank(it)).map(parse_line).enumerate();
+        let is_ignored = |(position, line): &(usize, Json)| {
+            field_of_line(line)
+                .is_some_and(|name| self.ignores(&[position.to_string(), name.clone()]))
+        };
+        let ignored = match self.ignore.is_empty() {
+            true => Vec::new(),
+            false => filled.filter(is_ignored).map(|(position, _)| position).collect(),
+        };
+
+        let mut all =
+            Vec::from_iter(reply.split('\n').map(|it| it.trim_end_matches('\r').to_owned()));
+        if self.unordered.iter().any(|it| it.selects(&[])) {
+            all.sort_by_cached_key(|it| (is_blank(it), it.clone()));
+        }
+        Some(Lines { all, ignored })
+    }
+
+    fn ignores(&self, path: &[String]) -> bool {
+        self.ignore.iter().any(|it| it.selects(path))
+    }
+
     /// Returns whether the value is compared.
     fn normalise(&self, value: &mut Json, path: &mut Vec<String>) -> bool {
-        if self.ignore.iter().any(|it| it.selects(path)) {
+        if self.ignores(path) {
             return false;
         }
 
@@ -98,7 +159,7 @@ impl Read {
 
 /// A reply as JSON. Any other text is a list of its lines.
 pub fn parse(reply: &str) -> Json {
-    let lines = || reply.lines().filter(|it| !it.trim().is_empty()).map(parse_line).collect();
+    let lines = || reply.lines().filter(|it| !is_blank(it)).map(parse_line).collect();
     parse_json(reply).unwrap_or_else(lines)
 }
 
@@ -163,6 +224,31 @@ mod tests {
                 Read { ignore, unordered, ..Read::default() }.value(reply).to_string(),
                 expected
             );
+        }
+    }
+
+    #[test]
+    fn a_blank_line_is_an_element_unless_it_is_layout() {
+        for (ignore, unordered, replies, differ) in [
+            ("-", "-", ["x\n\ny\n", "x\ny\n"], true),
+            ("-", "-", ["\n1\n", "1\n"], true),
+            ("-", "-", ["x\n", "x"], true),
+            ("-", "-", ["\n", ""], true),
+            ("-", "-", [" \n", "\n"], true),
+            ("-", "-", ["\nx\n", "x\n\n"], true),
+            ("t", "/", ["t: 1\n\nx\n", "t: 2\nx\n"], true),
+            ("-", "/", ["\nx\n", "x\n\n"], false),
+            ("-", "-", ["x\r\n\r\n", "x\n\n"], false),
+            ("-", "-", ["[\n\n1]\n", "[1]"], false),
+            ("t", "-", ["x\n\nt: 1\n", "x\n"], false),
+            ("/", "-", ["\n", ""], false),
+        ] {
+            let [ignore, unordered] =
+                [ignore, unordered].map(|it| Vec::from_iter(Selector::of(it, "GET")));
+            let read = Read { ignore, unordered, ..Read::default() };
+            let [one, other] = replies.map(|it| read.lines(it));
+            let found = one.zip(other).and_then(|(one, other)| one.difference(&other));
+            assert_eq!(found.is_some(), differ, "{replies:?}");
         }
     }
 }
