@@ -9,6 +9,7 @@ use checker::transactions::{Isolation, Requirement, Waivers};
 use clap::Args;
 use results::history::Content;
 use results::{BudgetLimits, HarnessFailure, Overall, RunVerdict, exit_code};
+use serde_json::Value as Json;
 
 use super::{Format, help, output, report, usage_error, verdict_table, verdict_text};
 use crate::host::panics;
@@ -93,7 +94,7 @@ pub fn main(arguments: &Arguments) -> u8 {
 
     stop_on_signals();
     let watch = judge::Watch::start(arguments.budget.unwrap_or_default(), 1);
-    found.join_logs(arguments.report.is_some(), &watch);
+    found.join_logs(arguments.report.is_some(), arguments.budget, &watch);
 
     let has_history_flags = rules.model.is_some()
         || rules.init.is_some()
@@ -116,7 +117,9 @@ pub fn main(arguments: &Arguments) -> u8 {
     if found.subjects.is_empty() {
         return exit_code::USAGE;
     }
-    if let (Some(_), true) = (&arguments.report, found.subjects.len() > 1) {
+    let is_both = arguments.paths.len() == 1
+        && matches!(found.subjects[..], [Subject::History(_), Subject::Logs(_)]);
+    if arguments.report.is_some() && found.subjects.len() > 1 && !is_both {
         return usage_error(&"--report shows one history: name one file or run");
     }
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
@@ -128,7 +131,10 @@ pub fn main(arguments: &Arguments) -> u8 {
         at_once,
         level: rules.level,
     };
-    let judged = judge_all(&found.subjects, &rules, options);
+    let mut judged = judge_all(&found.subjects, &rules, options);
+    if is_both {
+        join_verdicts(&mut found.subjects, &mut judged);
+    }
 
     for error in judged.iter().filter_map(|judged| judged.as_ref().err()) {
         output::print_error(error);
@@ -175,6 +181,29 @@ pub fn main(arguments: &Arguments) -> u8 {
         (_, true) | (None, _) => exit_code::USAGE,
         (Some(worst), false) => worst.exit_code(),
     }
+}
+
+/// Gives one verdict to a path that is both a history and a log. The subject that remains, for the
+/// report, is the history, unless only the log has a violation.
+fn join_verdicts(subjects: &mut Vec<Subject>, judged: &mut Vec<Judged>) {
+    let [Ok(history), Ok(logs)] = &judged[..] else { return };
+    let log_leads = logs.verdict == Overall::Violation && history.verdict != Overall::Violation;
+    let [first, second] = if log_leads { [logs, history] } else { [history, logs] };
+
+    let checks = [&first.checks[..], &second.checks].concat();
+    let failures = [&first.harness_failures[..], &second.harness_failures].concat();
+    let mut joined = RunVerdict::new(&first.subject, checks, failures);
+    joined.stats.clone_from(&first.stats);
+    for (name, value) in &second.stats {
+        match (joined.stats.get_mut(name), value) {
+            (Some(Json::Array(own)), Json::Array(more)) => own.extend_from_slice(more),
+            (Some(_), _) => {}
+            (None, _) => drop(joined.stats.insert(name.clone(), value.clone())),
+        }
+    }
+
+    subjects.remove(usize::from(!log_leads));
+    *judged = vec![Ok(joined)];
 }
 
 /// Checks the subjects in parallel, and returns the results in input order.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use results::exit_code::UNKNOWN;
+use results::exit_code::{UNKNOWN, VALID, VIOLATION};
 use results::history::HistorySource;
 use results::{Check, Overall};
 use serde_json::{Value as Json, json};
@@ -164,7 +164,7 @@ fn a_damaged_record_hides_no_violation_of_any_model_in_any_format() {
             let file =
                 |records: &[String]| format.frame.replace('…', &records.join(format.separator));
             // Some formats cannot express keys, or the operations of some models.
-            if judged(&scene, model, &file(&whole)) != Judged::Violation {
+            if judged(&scene, model, &(file(&whole) + "\n")) != Judged::Violation {
                 continue;
             }
             models.insert(model);
@@ -220,4 +220,19 @@ fn a_budget_that_ends_before_the_model_is_known_is_no_usage_error() {
     let write = |n| compact(&events((n, &format!(r#"txn [["w",1,{n}]] [["w",1,{n}]]"#))));
     scene.file("history", Vec::from_iter((0..2000).flat_map(write)).join("\n"));
     scene.whitewater("check history --consistency serializable --budget 1ns").expect(UNKNOWN);
+}
+
+#[test]
+fn a_last_line_that_is_cut_within_its_value_proves_nothing() {
+    let scene = Scene::new("cut-value");
+    let read = "0\t:invoke\t:read\tnil\n0\t:ok\t:read\t";
+    for (end, code) in
+        [("12", VALID), ("1", UNKNOWN), ("1\n", VIOLATION), (&format!("7\n{read}1"), VIOLATION)]
+    {
+        scene.file(
+            "history.txt",
+            format!("0\t:invoke\t:write\t12\n0\t:ok\t:write\t12\n{read}{end}"),
+        );
+        scene.whitewater("check history.txt").expect(code);
+    }
 }

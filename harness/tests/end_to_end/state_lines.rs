@@ -203,3 +203,81 @@ fn a_promise_to_survive_power_loss_adds_slow_syncs_to_kills() {
         assert_eq!([stall.is_some(), kill.is_some()], [promises; 2]);
     }
 }
+
+/// Two nodes in term 1, of which the first leads.
+fn states(second_role: &str) -> String {
+    let line = |(node, role)| {
+        let vote = if role == "leader" { node } else { "n1" };
+        let state = serde_json::json!({"node": node, "seq": 5, "term": 1, "vote": vote, "role": role, "commit": 0, "last": 1, "entries": [[1, 1, 7]]});
+        format!("whitewater_state {state}\n")
+    };
+    [("n1", "leader"), ("n2", second_role)].map(line).concat()
+}
+
+/// A write of 12 and a read, as a `jepsen.log` and as JSON.
+fn histories(read: u8) -> [String; 2] {
+    let events = [
+        ("invoke", "write", Some(12)),
+        ("ok", "write", Some(12)),
+        ("invoke", "read", None),
+        ("ok", "read", Some(read)),
+    ];
+    let logged = events.map(|(kind, f, value)| {
+        let value = value.map_or("nil".to_owned(), |it| it.to_string());
+        format!("INFO jepsen.util - 0\t:{kind}\t:{f}\t{value}\n")
+    });
+    let json = events.map(|(kind, f, value)| {
+        format!("{}\n", serde_json::json!({"process": 0, "type": kind, "f": f, "value": value}))
+    });
+    [logged.concat(), json.concat()]
+}
+
+#[test]
+fn a_file_is_judged_as_a_history_and_as_a_log() {
+    let scene = Scene::new("history-and-log");
+    for (read, role, code) in
+        [(12, "follower", VALID), (7, "follower", VIOLATION), (12, "leader", VIOLATION)]
+    {
+        let ([logged, json], states) = (histories(read), states(role));
+        scene.file("both/jepsen.log", [&*states, &logged].concat());
+        scene.file(
+            "late.log",
+            [&*logged, &"a message of a node\n".repeat(60_000), &states].concat(),
+        );
+        scene.file("mixed/out.txt", [&*states, &json].concat());
+        scene.file("apart/history.jsonl", json);
+        scene.file("apart/raft.log", states);
+
+        for path in [
+            "both",
+            "late.log",
+            "mixed",
+            "apart",
+            "both/jepsen.log --model cas-register --report page.html",
+        ] {
+            scene.whitewater(&format!("check {path}")).expect(code);
+        }
+        let piped =
+            format!("cat both/jepsen.log | whitewater check - --format json || [ $? = {code} ]");
+        let verdict: Json = crate::fixes::shell(&scene, &piped).parse().unwrap();
+        assert_eq!(check(&verdict, "linearizable")["verdict"] == "valid", read == 12);
+        assert_eq!(check(&verdict, "election-safety")["verdict"] == "violation", role == "leader");
+    }
+}
+
+#[test]
+fn a_damaged_history_beside_a_log_is_not_skipped() {
+    let scene = Scene::new("history-beside-log");
+    let [_, json] = histories(7);
+    scene.file("raft.log", states("follower"));
+
+    for (name, text, code) in [
+        ("ops", format!("{{\"proc\n{json}").as_str(), USAGE),
+        ("history.edn", "{:proc\n", USAGE),
+        ("ops.bz2", "BZh", USAGE),
+        ("raft.log.1", "starting\n", VALID),
+    ] {
+        scene.file(name, text);
+        scene.whitewater(&format!("check {name} raft.log")).expect(code);
+    }
+}

@@ -2,7 +2,7 @@
 
 use super::format::{Content, Format};
 use super::pipeline::{self, JsonLines};
-use super::{edn_event, json_records, operations, printed};
+use super::{edn_event, json_log, json_records, operations, printed, roles};
 
 /// The detector of one format. Returns the format if the first bytes of a file match.
 type Recognise = fn(&[u8]) -> Option<Box<dyn Format>>;
@@ -69,4 +69,33 @@ pub(super) fn is_tar(start: &[u8]) -> bool {
 /// Classifies a file by its first bytes.
 pub(super) fn content(start: &[u8]) -> Content {
     format(start).map_or(Content::Unclear, |format| format.content(start))
+}
+
+pub(super) fn is_structured(start: &[u8]) -> bool {
+    start.trim_ascii_start().first().is_some_and(|it| b"{[(".contains(it))
+        && !json_log::is_log(start)
+}
+
+/// Whether the line with this number looks like an operation in any format.
+pub(super) fn shows_operation(line: &[u8], number: u64) -> bool {
+    /// Timed operations have no fixed word, and parsing a whole log for them would be slow.
+    const PARSED_LINES: u64 = 1_000;
+
+    let text = str::from_utf8(line).unwrap_or_default().trim();
+    if number <= PARSED_LINES
+        && let Ok(record) = serde_json::from_str(text.trim_matches(['[', ']', ',']))
+        && (roles::is_operation(&record) || roles::is_event(&record) && record.get("f").is_some())
+    {
+        return true;
+    }
+
+    if text.contains("\"invoke\"") && text.contains("\"type\"") {
+        // Indented JSON has one field on each line.
+        return text.contains("\"process\"") || text.starts_with("\"type\"");
+    }
+    let is_edn = text.contains(":type :") && text.contains(":process ");
+    is_edn
+        || text.contains(":invoke")
+            && printed::start_of(text.replace("\\t", "\t").replace('"', " ").as_bytes(), true)
+                .is_some()
 }

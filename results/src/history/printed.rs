@@ -232,6 +232,11 @@ pub(super) fn start_of(line: &[u8], is_log: bool) -> Option<usize> {
     }
 }
 
+/// Whether a line is an operation whose end nothing marks: `12` may be the start of `123`.
+pub(super) fn may_be_cut(line: &[u8]) -> bool {
+    line.last().is_some_and(|it| !b"\n\r]})\"".contains(it)) && start_of(line, true).is_some()
+}
+
 /// Parses an event, and returns whether an error follows it.
 fn event(text: &[u8]) -> Result<(ParsedEvent<'static>, bool), EdnError> {
     let (process, rest) = one_form(text)?;

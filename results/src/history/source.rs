@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::collections::VecDeque;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader, BufWriter, Read, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use super::decoded::decoded;
 use super::file_part::Part;
 use super::format::Content;
-use super::{detect, etcd, late_replies, probe};
+use super::{detect, etcd, late_replies, printed, probe};
 use crate::Error;
 use crate::lines::{self, Opened, ShouldStop, Stoppable};
 
@@ -24,6 +24,8 @@ const PEEKED_BYTES: u64 = 16 << 20;
 pub struct HistorySource {
     name: PathBuf,
     backing: Backing,
+    /// Whether it is the copy of a source that ends within a compressed frame.
+    is_cut: bool,
     unread: Vec<String>,
     log: Option<Arc<HistorySource>>,
     pub(super) processes: Option<Arc<HashSet<i64>>>,
@@ -69,6 +71,7 @@ impl HistorySource {
         HistorySource {
             name: name.to_path_buf(),
             backing,
+            is_cut: false,
             unread: Vec::new(),
             log: None,
             processes: None,
@@ -201,6 +204,69 @@ impl HistorySource {
         }
     }
 
+    /// Whether any line, with its newline, passes a test. Of a pipe, only the
+    /// [peeked](HistorySource::peeked) part is searched.
+    pub fn any_line(&self, should_stop: &ShouldStop, mut test: impl FnMut(&[u8]) -> bool) -> bool {
+        let Some(mut opened) = self.open_ahead(should_stop) else { return false };
+        let mut line = Vec::new();
+        while next_line(&mut opened.source, &mut line).unwrap_or(false) {
+            if test(&line) {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Whether the source has operations anywhere, even if it is damaged or has other lines too.
+    pub fn has_operations(&self, should_stop: &ShouldStop) -> bool {
+        let mut number = 0;
+        self.is_sorted_by_time(should_stop)
+            || self.any_line(should_stop, |line| {
+                number += 1;
+                detect::shows_operation(line, number)
+            })
+    }
+
+    /// Whether the source begins like JSON or EDN records, among which no other lines may stand.
+    pub fn is_structured(&self, should_stop: &ShouldStop) -> bool {
+        self.start(should_stop).is_some_and(|start| detect::is_structured(&start))
+    }
+
+    /// Whether the source ends with a printed operation that may be cut within its last word.
+    pub fn may_end_within_a_value(&self, should_stop: &ShouldStop) -> bool {
+        self.is_lasting()
+            && !self.is_structured(should_stop)
+            && self.any_line(should_stop, printed::may_be_cut)
+    }
+
+    /// A temporary copy, in which each line that is not kept is blank. A pipe is consumed.
+    ///
+    /// # Errors
+    /// [`Error::Io`], also once `should_stop` holds.
+    pub fn filtered(
+        &self,
+        should_stop: &ShouldStop,
+        is_kept: impl Fn(&[u8]) -> bool,
+    ) -> Result<HistorySource, Error> {
+        let Opened { mut source, cut } = self.open(should_stop)?;
+        let mut copy = || -> io::Result<Backing> {
+            let (mut file, mut line) = (BufWriter::new(tempfile::tempfile()?), Vec::new());
+            while next_line(&mut source, &mut line)? {
+                file.write_all(if is_kept(&line) { &line } else { b"\n" })?;
+            }
+            let file = file.into_inner()?;
+            Ok(Backing::Part { length: file.metadata()?.len(), file: file.into(), start: 0 })
+        };
+
+        let backing = copy().map_err(Error::io("make a temporary copy of", &self.name))?;
+        Ok(HistorySource { backing, is_cut: cut.load(Ordering::Relaxed), ..self.clone() })
+    }
+
+    /// Whether the source can be read, and is not binary.
+    pub fn is_text(&self, should_stop: &ShouldStop) -> bool {
+        self.start(should_stop).is_some_and(|start| detect::format(&start).is_ok())
+    }
+
     /// Streams the source to `take`, decompressed and decoded to UTF-8. Returns false if it ends
     /// within a compressed frame.
     ///
@@ -286,7 +352,10 @@ impl HistorySource {
                 .map_err(Error::io("read", &self.name)),
             Backing::Part { file, start, length } => {
                 let part = Part { file: Arc::clone(file), at: *start, end: start + length };
-                lines::decompressed(part, None).map_err(Error::io("read", &self.name))
+                let opened =
+                    lines::decompressed(part, None).map_err(Error::io("read", &self.name))?;
+                opened.cut.fetch_or(self.is_cut, Ordering::Relaxed);
+                Ok(opened)
             }
             Backing::Concatenation(parts) => {
                 let cut = Arc::<AtomicBool>::default();
@@ -296,6 +365,12 @@ impl HistorySource {
             }
         }
     }
+}
+
+/// Reads a line, or a part of an overlong one. Returns false at the end.
+fn next_line(source: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<bool> {
+    line.clear();
+    Ok(source.take(lines::LINE_BYTES_MAX as u64).read_until(b'\n', line)? > 0)
 }
 
 fn count_newlines(mut source: impl BufRead) -> io::Result<u64> {

@@ -8,7 +8,7 @@ use checker::transactions::{Level, Requirement};
 use checker::value::Value;
 use checker::workload_checkers::CheckerKind;
 use results::history::HistorySource;
-use results::{Check, CheckVerdict, RunVerdict};
+use results::{Check, CheckVerdict, Overall, RunVerdict};
 
 use super::findings::Entries;
 use super::model::Model;
@@ -36,13 +36,45 @@ pub fn history_file(
 ) -> Result<RunVerdict, JudgeError> {
     let watch = Watch::start(options.limits.unwrap_or_default(), options.at_once);
     let source = &source.with_late_replies()?.peeked(&watch.for_reader())?;
-    let rules = &revisioned::select(source, rules, &watch);
+    let verdict = judge_source(source, rules, options, &watch)?;
+
+    // The check may have used up its budget.
+    let watch = Watch::start(options.limits.unwrap_or_default(), options.at_once);
+    if verdict.verdict != Overall::Violation || !source.may_end_within_a_value(&watch.for_reader())
+    {
+        return Ok(verdict);
+    }
+
+    // A violation counts only if it does not depend on a value that may be incomplete.
+    let shorter = source.filtered(&watch.for_reader(), |line| line.ends_with(b"\n"))?;
+    let mut rest = judge_source(&shorter, rules, options, &watch)?;
+    if rest.verdict == Overall::Violation {
+        return Ok(verdict);
+    }
+
+    let reason =
+        "only the last line shows a violation, but it has no newline, so its value may be cut off";
+    let doubt = Check::new("completed", CheckVerdict::Unknown, reason);
+    rest.checks.push(doubt.with_advice("If the line is complete, end it with a newline."));
+    Ok(RunVerdict {
+        stats: rest.stats,
+        ..RunVerdict::new(&rest.subject, rest.checks, rest.harness_failures)
+    })
+}
+
+fn judge_source(
+    source: &HistorySource,
+    rules: &HistoryRules,
+    options: Options,
+    watch: &Arc<Watch>,
+) -> Result<RunVerdict, JudgeError> {
+    let rules = &revisioned::select(source, rules, watch);
     let (init, level) = (rules.init.as_ref(), rules.level);
     let Options { verify, every_key, .. } = options;
-    let file = HistoryFile { source, init, level, verify, every_key, watch: &watch };
+    let file = HistoryFile { source, init, level, verify, every_key, watch };
     let judged = match rules.model {
         Some(model) => file.judge_with(model)?,
-        None => match maelstrom::Test::of(source, &watch) {
+        None => match maelstrom::Test::of(source, watch) {
             Some(maelstrom::Test { aborted: Some(reason), .. }) => {
                 let checks = vec![Check::new("activity", CheckVerdict::Unknown, reason)];
                 return Ok(RunVerdict::new(
@@ -55,7 +87,7 @@ pub fn history_file(
             None => file.judge_workloads()?,
         },
     };
-    Ok(conclude(source, rules, judged, &watch))
+    Ok(conclude(source, rules, judged, watch))
 }
 
 /// A violation already decides a file's verdict, so the search for more is brief: it takes this

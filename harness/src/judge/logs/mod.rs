@@ -48,11 +48,14 @@ pub struct Logs {
 }
 
 impl Logs {
+    pub fn default_budget() -> BudgetLimits {
+        BudgetLimits { time: TIME_MAX, ..BudgetLimits::default() }
+    }
+
     /// # Errors
     /// A file cannot be read, or none has a state line.
     pub fn judge(&self, options: Options) -> Result<RunVerdict, JudgeError> {
-        let limits =
-            options.limits.unwrap_or(BudgetLimits { time: TIME_MAX, ..BudgetLimits::default() });
+        let limits = options.limits.unwrap_or_else(Logs::default_budget);
         let (watch, mut collector) = (Watch::start(limits, options.at_once), Collector::default());
         for file in &self.files {
             collector.begin(file.name());

@@ -5,7 +5,6 @@ mod folder;
 mod logs;
 
 use std::path::Path;
-use std::sync::Arc;
 
 use results::history::{self, Content, HistorySource};
 use results::{RunDir, shown};
@@ -84,25 +83,6 @@ pub struct Discovery {
 }
 
 impl Discovery {
-    /// Like [`Discovery::add_path`], but a directory or archive without runs and histories is
-    /// searched for logs. [`Discovery::join_logs`] must follow.
-    pub fn add_path_or_logs(&mut self, path: &Path) {
-        let (subjects, errors, skipped) =
-            (self.subjects.len(), self.errors.len(), self.skipped.len());
-        self.add_path(path);
-        if self.subjects.len() > subjects {
-            return;
-        }
-
-        let mut again = Discovery { seeks_logs: true, ..Discovery::default() };
-        again.add_path(path);
-        if !again.logs.is_empty() {
-            self.errors.splice(errors.., again.errors);
-            self.skipped.splice(skipped.., again.skipped);
-            self.logs.append(&mut again.logs);
-        }
-    }
-
     /// Searches a path, and records an error if it holds nothing to judge. Archives, and
     /// directories other than runs, are searched recursively.
     pub fn add_path(&mut self, path: &Path) {
@@ -224,7 +204,9 @@ impl Discovery {
             Ok(report) => self.subjects.extend(report.map(Subject::History)),
             Err(problem) => return self.errors.push(problem),
         }
-        self.jepsen_test(path, &mut entries);
+        if !self.seeks_logs {
+            self.jepsen_test(path, &mut entries);
+        }
 
         for (path, entry) in entries {
             match entry {
@@ -265,7 +247,7 @@ impl Discovery {
     fn file(&mut self, path: &Path, source: Option<HistorySource>) {
         let may_be_log = self.seeks_logs && !is_named_like_archive(path);
         if let Some(log) =
-            source.as_ref().filter(|it| may_be_log && logs::is_log(it, &(Arc::new(|| false) as _)))
+            source.as_ref().filter(|it| may_be_log && logs::is_log(it, &logs::until_interrupted()))
         {
             return self.logs.push(log.clone());
         }
