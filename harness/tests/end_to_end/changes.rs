@@ -142,8 +142,10 @@ fn a_wider_bug_is_blamed_and_a_shorter_timeout_is_not() {
 
     // Without the write of k1, the base fails too.
     test("!strcmp(key, written)", "1", VIOLATION);
-    let summary = test("age_ms() > 2000", "age_ms() > 800", UNKNOWN);
-    assert!(summary["change"].to_string().contains("a changed timeout"), "{summary}");
+    for old in ["age_ms() > 2000", "age_ms() > 12000"] {
+        let summary = test(old, "age_ms() > 800", UNKNOWN);
+        assert!(summary["change"].to_string().contains("a changed timeout"), "{summary}");
+    }
 }
 
 #[test]

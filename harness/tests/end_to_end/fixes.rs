@@ -230,3 +230,30 @@ fn reports_mask_a_secret_in_a_crash_and_still_accept_its_signature() {
         scene.whitewater(&format!("soak merge night {known} --out merged")).expect(VALID);
     }
 }
+
+#[test]
+#[ignore = "second tier"]
+fn a_change_that_the_digests_miss_does_not_pass_for_a_fix() {
+    let Some(scene) = server() else { return };
+    let library =
+        |flags| shell(&scene, &format!("cc -shared -fPIC -o libshards.so shards.c {flags}"));
+    library("");
+    shell(&scene, "cc -o shards \"$PWD/libshards.so\"");
+    let fails = |seed: &u32| {
+        scene.whitewater(&format!("run {TEST} --seed {seed} --out found")).is_violation()
+    };
+    (1..99).find(fails).unwrap();
+    scene
+        .whitewater("shrink found/latest --budget 3s --mark must-stay-fixed --out tests/a.toml")
+        .expect(VALID);
+
+    let text = std::fs::read_to_string(scene.path("tests/a.toml")).unwrap();
+    let rate = regex_lite::Regex::new(r"failed = \d+\nruns = \d+").unwrap();
+    for (flags, failed, code) in
+        [("-DBANNER", 12, VIOLATION), ("-DFIXED", 12, VALID), ("-DFIXED", 0, UNKNOWN)]
+    {
+        library(flags);
+        scene.file("tests/a.toml", &*rate.replace(&text, format!("failed = {failed}\nruns = 48")));
+        scene.whitewater("run --regressions tests").expect(code);
+    }
+}

@@ -23,6 +23,11 @@ const SCREENING: std::ops::Range<usize> = 3..PACES.len();
 const CLOSING_MIN: u32 = 2;
 /// Bounds the part of a run outside its script that a slower pace stretches too.
 const UNSCRIPTED_MAX: Duration = Duration::from_secs(10);
+/// The most extreme pace before a change is blamed, and the length to which it may stretch a run.
+const FAR_PACE: f64 = 30.0;
+const FAR_TIME: Duration = Duration::from_secs(60);
+/// The runs at such a pace, of which the base must fail all.
+const FAR_TRIALS: usize = 3;
 
 pub struct Series<'a> {
     pub builds: Builds<'a>,
@@ -97,8 +102,29 @@ impl Series<'_> {
                 }
                 None => open.to_string(),
             };
-        let decision = trials.decide(Standard { is_cheap: false, ..standard }).map_err(doubt);
-        Measured { decision, rates, example }
+        let mut decision = trials.decide(Standard { is_cheap: false, ..standard });
+        if decision == Ok(Attribution::Introduced) && self.base_fails_at_a_far_pace() {
+            decision = Err(Open::Timing);
+        }
+        Measured { decision: decision.map_err(doubt), rates, example }
+    }
+
+    /// Whether the base reliably has the finding far outside [`PACES`], as after a large change of a
+    /// timeout. Only a script keeps its operations at such a pace.
+    fn base_fails_at_a_far_pace(&self) -> bool {
+        if self.scenario.op.is_empty() || !self.scenario.episodes().is_empty() {
+            return false;
+        }
+
+        let (tied, first) = (self.tied(), &self.compared.pair);
+        let length = tied.time_limit.0 + self.unscripted(&tied);
+        let slowest = FAR_TIME.div_duration_f64(length).clamp(1.0, FAR_PACE);
+        [slowest, FAR_PACE.recip()].into_iter().any(|pace| {
+            (0..FAR_TRIALS).all(|number| {
+                let trial = self.builds.run(&self.variation(&tied, number, pace));
+                trial.is_some_and(|it| first.is_closed_by(&self.finding.symptom, &it.pair.base))
+            })
+        })
     }
 
     /// Whether the finding itself keeps recurring on the candidate alone, or no time is left to tell.
@@ -127,34 +153,44 @@ impl Series<'_> {
 
     /// Passes each trial and its number to `observe`, until that returns false or the time is over.
     fn each(&self, mut observe: impl FnMut(usize, Option<Compared>) -> bool) {
-        let scenario = self.scenario.clone();
-        let tied = match Casting::of(&self.compared.run) {
-            Ok(casting) => casting.tie_all(scenario),
-            Err(_) => scenario,
-        };
+        let tied = self.tied();
 
         // A trial that ends after the decision must not overturn it.
         let (should_stop, mut goes_on) = (self.builds.candidate.should_stop, true);
         let numbers = (0..TRIALS_MAX).take_while(|_| !should_stop());
-        let trial = |number| (number, self.builds.run(&self.variation(&tied, number)));
+        let trial = |number: usize| {
+            (number, self.builds.run(&self.variation(&tied, number, PACES[number % PACES.len()])))
+        };
         executor::for_each(numbers, self.workers, trial, |(number, compared)| {
             goes_on = goes_on && !should_stop() && observe(number, compared);
             goes_on
         });
     }
 
-    fn variation(&self, scenario: &Settings, number: usize) -> Settings {
+    /// The scenario, with its steps tied to roles.
+    fn tied(&self) -> Settings {
+        let scenario = self.scenario.clone();
+        match Casting::of(&self.compared.run) {
+            Ok(casting) => casting.tie_all(scenario),
+            Err(_) => scenario,
+        }
+    }
+
+    fn unscripted(&self, scenario: &Settings) -> Duration {
+        let whole = Duration::from_nanos(self.compared.manifest.times.end.unwrap_or(0));
+        whole.saturating_sub(scenario.time_limit.0).min(UNSCRIPTED_MAX)
+    }
+
+    fn variation(&self, scenario: &Settings, number: usize, pace: f64) -> Settings {
         let seed =
             Stream::new(scenario.seed.unwrap_or(0), "trials").at(number as u64).below(1 << 32);
         // Episodes take their times from the run itself.
-        let pace = if scenario.episodes().is_empty() { PACES[number % PACES.len()] } else { 1.0 };
+        let pace = if scenario.episodes().is_empty() { pace } else { 1.0 };
         let mut varied = stretched(scenario.clone().unbranched(), pace);
 
         // Shrinking removes a wait that the start or the recovery supplies anyway.
         if !scenario.op.is_empty() && pace > 1.0 {
-            let whole = Duration::from_nanos(self.compared.manifest.times.end.unwrap_or(0));
-            let unscripted = whole.saturating_sub(scenario.time_limit.0).min(UNSCRIPTED_MAX);
-            varied.time_limit.0 += unscripted.mul_f64(pace - 1.0);
+            varied.time_limit.0 += self.unscripted(scenario).mul_f64(pace - 1.0);
         }
         update!(Settings { seed: Some(seed), rate: scenario.rate.map(|it| it / pace), ..varied })
     }

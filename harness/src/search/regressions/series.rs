@@ -77,9 +77,9 @@ impl Series<'_> {
             results = self.vary(first, count, results.recounted(), &mut row);
         }
 
-        // Where no other seed ever failed, only the recorded seed on the recorded build can decide.
-        let usable = evidence.filter(|it| it.failed > 0 || !repeats_exactly);
-        let before = usable.map(|it| Rate { failed: it.failed, runs: it.runs });
+        // The digests omit libraries and the host, whose changes also move the schedule. So even with
+        // equal digests, a pass of the recorded seed needs the support of other seeds.
+        let before = evidence.map(|it| Rate { failed: it.failed, runs: it.runs });
         let can_run = row.problem.as_ref().is_none_or(|it| it.code == exit_code::UNKNOWN);
         let needs_seeds = before.is_some() || is_lockstep && scenario.variants.is_none();
         if can_run && needs_seeds && self.is_open(&results) {
