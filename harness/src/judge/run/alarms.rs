@@ -53,6 +53,9 @@ struct Alarm {
     time: Option<u64>,
     text: String,
     signature: Signature,
+    /// The signatures that earlier versions gave it.
+    #[serde(skip)]
+    aliases: Vec<Signature>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     stacks: Vec<String>,
     /// Whether later alarms with its signature and other texts are not listed.
@@ -66,7 +69,7 @@ struct Alarm {
 impl Alarm {
     /// The first alarm of a run also counts the `others`.
     fn finding(&self, others: Option<usize>) -> Finding {
-        let Alarm { node, line, text, stacks, .. } = self;
+        let Alarm { node, line, text, .. } = self;
         let reason = match others {
             None => format!("{node} logged: {text}"),
             Some(0) => format!("{node} logged in line {line}: {text}"),
@@ -76,8 +79,7 @@ impl Alarm {
         };
 
         Finding {
-            // Earlier versions knew a race only as a plain alarm.
-            aliases: Vec::from_iter((!stacks.is_empty()).then(|| Signature::of_alarm(stacks))),
+            aliases: self.aliases.clone(),
             repeats: self.has_repeats.then(Repeats::default),
             ..Finding::new(LOG_ALARMS, self.signature.clone(), reason, json!([self]))
         }
@@ -120,6 +122,7 @@ impl Collector {
             time: None,
             text: text.chars().take(SHOWN_CHARS).collect(),
             signature: Signature::default(),
+            aliases: Vec::new(),
             stacks: Vec::new(),
             has_repeats: false,
             cause: String::new(),
@@ -145,6 +148,9 @@ impl Collector {
         match Race::of(&report) {
             Some(race) => {
                 alarm.text = format!("{} {race}", alarm.text);
+                // The earliest versions knew a race only as a plain alarm.
+                alarm.aliases.push(Signature::of_alarm(&race.stacks));
+                alarm.aliases.extend(Signature::released_of_race(&race));
                 (alarm.signature, alarm.stacks) = (Signature::of_race(&race), race.stacks);
             }
             None => self.identify(&mut alarm, &report),
@@ -245,11 +251,15 @@ fn findings(run: &RunDir, logs: Vec<Collector>) -> Vec<Finding> {
 }
 
 /// A sentence for each distinct uncaught exception that a node survived. Such an exception often
-/// ends a thread silently, but it proves no violation.
+/// ends a thread silently, but it proves no violation. Nor do some reports of ThreadSanitizer.
 pub fn exceptions(run: &RunDir, manifest: &Manifest) -> Vec<String> {
     let mut collector = Collector::default();
-    let find = |text: &str| crash_log::is_uncaught(text).then_some(0);
-    let has_crashed = |node: &&NodeId| manifest.exits.iter().any(|it| it.node == **node);
+    let find = |text: &str| (crash_log::is_uncaught(text) || Race::is_suggested(text)).then_some(0);
+    let has_crashed = |node: &&NodeId| {
+        let mut children = manifest.internal.child_crashes.iter().filter(|it| it.excuse.is_none());
+        manifest.exits.iter().any(|it| it.node == **node)
+            || children.any(|it| it.crash.node == **node)
+    };
     for node in manifest.correct_nodes().iter().filter(|node| !has_crashed(node)) {
         // `log-alarms` and `completed` report an unreadable log.
         let _ = scan_log(run, manifest, (node, ""), &find, &mut collector);
@@ -416,6 +426,26 @@ mod tests {
         for before in [0, LINE_MAX - 2, 3 * LINE_MAX] {
             let log = "x".repeat(before as usize) + "ALARM\n";
             assert_eq!(verdict(Some(&log)), CheckVerdict::Violation, "{before}");
+        }
+    }
+
+    #[test]
+    fn races_in_anonymous_functions_differ_and_keep_their_released_signature() {
+        let report = |number| {
+            format!(
+                "WARNING: DATA RACE\nRead at 0x1 by goroutine 8:\n  main.get.func{number}()\n\n\
+                 Previous write at 0x1 by goroutine 7:\n  main.put()\n\n"
+            )
+        };
+        let check = check_of(Some(&[1, 2].map(report).concat()), None);
+        let verdict = results::RunVerdict::new("x", vec![check], vec![]);
+        let found = crate::judge::causes::causes(&verdict);
+
+        for (number, count) in [("@1", 1), ("@3", 0), ("@*", 2), ("#", 2)] {
+            let pattern = Signature::from(format!(
+                "log-alarms: data race between main.get.func{number} and main.put"
+            ));
+            assert_eq!(found.iter().filter(|it| it.matches(&pattern)).count(), count, "{pattern}");
         }
     }
 }
