@@ -209,6 +209,11 @@ pub struct Internal {
     /// Whether the workload `api` compares blank lines; see [`Quirks`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub compares_blank_lines: bool,
+    /// Whether transactions are checked for convergence and staleness; see [`Quirks`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub checks_convergence: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node_reads: Option<NodeReads>,
     /// `model.needs_majority`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_majority: bool,
@@ -462,10 +467,22 @@ pub struct Part {
     /// The staleness bound of reads; absent if they are linearizable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reads_within: Option<Span>,
-    /// How long final reads may lack an acknowledged append. If absent, `durability` is not
+    /// How long final reads may lack an acknowledged write. If absent, `durability` is not
     /// checked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub durable_within: Option<Span>,
+    /// The value of `promises.reads`, if it allows stale reads and no check enforces its limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unchecked_reads: Option<String>,
+}
+
+/// The final reads of transactions at each node.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct NodeReads {
+    /// When they began.
+    pub since: u64,
+    /// The nodes that take clients.
+    pub nodes: Vec<NodeId>,
 }
 
 /// The JSON object that a user's checker prints.

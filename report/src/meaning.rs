@@ -181,6 +181,13 @@ const MEANINGS: &[Meaning] = &[
         remedy: Remedy::QuietMachine,
     },
     Meaning {
+        name: "staleness",
+        question: "whether transactions keep the staleness bound",
+        expected: "a read reflects every write that is older than the bound",
+        violated: "Stale read: a transaction read a state that was older than the promised bound.",
+        remedy: Remedy::Budget,
+    },
+    Meaning {
         name: "replicas",
         question: "whether the replicas converge",
         expected: "all replicas converge",

@@ -107,6 +107,16 @@ pub trait Generator: Send {
         false
     }
 
+    /// Called after all clients have finished, if replicas must converge. [`last`](Self::last) then
+    /// supplies reads of the written keys at each of `nodes`. Those in `awaited` are known to serve
+    /// clients, so they are asked until [`expire`](Self::expire) even if they refuse.
+    fn read_each_node(&mut self, _nodes: &[NodeId], _awaited: &[NodeId]) {}
+
+    /// Like [`node`](Self::node), for a client's pending operation that cannot name its node.
+    fn node_of_client(&self, _client: usize) -> Option<&str> {
+        None
+    }
+
     /// Called during the final phase, once the nodes have had their time to converge.
     fn expire(&mut self) {}
 
@@ -316,6 +326,16 @@ impl Generators {
     /// [`Generator::node`].
     pub fn node<'a>(&self, client: usize, operation: &'a Operation) -> Option<&'a str> {
         self.part_of(client).node(operation)
+    }
+
+    /// [`Generator::node_of_client`].
+    pub fn node_of_client(&self, client: usize) -> Option<&str> {
+        self.part_of(client).node_of_client(client / self.parts.len())
+    }
+
+    /// [`Generator::read_each_node`].
+    pub fn read_each_node(&mut self, workload: usize, nodes: &[NodeId], awaited: &[NodeId]) {
+        self.part(workload).0.read_each_node(nodes, awaited);
     }
 
     /// [`Generator::reuses_keys`].

@@ -57,6 +57,7 @@ mod pn_counter;
 mod queue;
 pub mod random;
 mod register;
+mod replica_reads;
 mod reply;
 mod revisioned;
 mod set;

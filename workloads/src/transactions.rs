@@ -2,15 +2,20 @@
 //!
 //! No value is written twice to a key, so each read identifies its writer.
 
+mod convergence;
+
 use std::collections::{HashMap, HashSet};
 
+use protocol::NodeId;
 use protocol::any::{AnyReply, AnyRequest};
 use serde_json::{Map, Value as Json, json};
 
 use crate::client_streams::{ClientStreams, OpContext};
 use crate::generator::{Generator, ModelRef, Start, round_robin};
 use crate::live_keys::{KeyNames, LiveKeys};
+use crate::replica_reads::{ReplicaReads, without_retry};
 use crate::{Operation, Outcome, ReplyOutcome, reply};
+use convergence::Convergence;
 
 /// Maximum number of micro-operations in a transaction.
 const STEPS_MAX: u64 = 4;
@@ -28,8 +33,14 @@ pub(crate) struct Transactions {
     names: KeyNames,
     /// By client: a stack of the keys with outstanding final reads.
     last: Option<Vec<Vec<u64>>>,
-    /// Acknowledged appends by key name, because a script may use any key.
-    appended: HashMap<Json, Vec<Json>>,
+    /// Acknowledged values by key name, because a script may use any key.
+    acknowledged: HashMap<Json, Vec<Json>>,
+    /// Those keys, in the order of their first acknowledgement.
+    written_keys: Vec<Json>,
+    /// The keys and values of indeterminate writes to registers.
+    indeterminate: HashSet<(Json, Json)>,
+    /// The final reads at each node, once they have begun.
+    convergence: Option<Convergence>,
 }
 
 impl Transactions {
@@ -47,7 +58,10 @@ impl Transactions {
             keys: LiveKeys::new(settings, names),
             names,
             last: None,
-            appended: HashMap::new(),
+            acknowledged: HashMap::new(),
+            written_keys: Vec::new(),
+            indeterminate: HashSet::new(),
+            convergence: None,
         })
     }
 
@@ -102,11 +116,33 @@ fn touched(steps: &Json) -> Vec<Json> {
 }
 
 impl Transactions {
-    /// Records the appends that the final reads must return.
+    fn appends(&self) -> bool {
+        self.write == "append"
+    }
+
+    /// Records the writes that the final reads must reflect.
     fn acknowledged(&mut self, steps: &Json) {
-        for step in named(steps, "append") {
-            self.appended.entry(step[1].clone()).or_default().push(step[2].clone());
+        for step in named(steps, self.write) {
+            let values = self.acknowledged.entry(step[1].clone()).or_default();
+            self.written_keys.extend(values.is_empty().then(|| step[1].clone()));
+            values.push(step[2].clone());
         }
+    }
+
+    /// Whether a read lacks an acknowledged append, or finds a written register in its initial state.
+    fn lacks_a_write(&self, read: &Json) -> bool {
+        let (key, result) = (&read[1], &read[2]);
+        let Some(values) = self.acknowledged.get(key) else { return false };
+        if self.appends() {
+            let shown: HashSet<&Json> = result.as_array().into_iter().flatten().collect();
+            return values.iter().any(|it| !shown.contains(it));
+        }
+        !values.contains(result) && !self.indeterminate.contains(&(key.clone(), result.clone()))
+    }
+
+    fn has_all_writes(&self, outcome: &Outcome) -> bool {
+        let Outcome::Ok(steps) = outcome else { return self.acknowledged.is_empty() };
+        !named(steps, "r").any(|it| self.lacks_a_write(it))
     }
 }
 
@@ -142,7 +178,8 @@ impl Generator for Transactions {
     }
 
     fn interpret(&self, _: usize, operation: &Operation, reply: &AnyReply) -> ReplyOutcome {
-        interpret(&operation.value, reply)
+        let outcome = interpret(&operation.value, reply);
+        if self.convergence.is_some() { without_retry(outcome) } else { outcome }
     }
 
     fn interpret_late(
@@ -159,11 +196,19 @@ impl Generator for Transactions {
     }
 
     fn completed(&mut self, client: usize, operation: &Operation, outcome: &Outcome) {
+        if let Some(mut convergence) = self.convergence.take() {
+            convergence.completed(client, outcome, self.has_all_writes(outcome));
+            self.convergence = Some(convergence);
+            return;
+        }
+
         let numbers =
             touched(&operation.value).into_iter().filter_map(|key| self.keys.number(&key));
         let numbers: Vec<u64> = numbers.collect();
         if matches!(outcome, Outcome::Info(_)) {
             numbers.iter().for_each(|&key| self.keys.unknown(key));
+            let writes = named(&operation.value, "w");
+            self.indeterminate.extend(writes.map(|it| (it[1].clone(), it[2].clone())));
         }
         let Outcome::Ok(steps) = outcome else { return };
         self.acknowledged(steps);
@@ -173,11 +218,20 @@ impl Generator for Transactions {
     }
 
     fn is_unconfirmed(&self, outcome: &Outcome) -> bool {
-        let Outcome::Ok(steps) = outcome else { return !self.appended.is_empty() };
-        named(steps, "r").any(|read| {
-            let shown: HashSet<&Json> = read[2].as_array().into_iter().flatten().collect();
-            self.appended.get(&read[1]).into_iter().flatten().any(|it| !shown.contains(it))
-        })
+        self.convergence.is_none() && self.appends() && !self.has_all_writes(outcome)
+    }
+
+    fn read_each_node(&mut self, nodes: &[NodeId], awaited: &[NodeId]) {
+        let reads = ReplicaReads::new(nodes, awaited);
+        self.convergence = Some(Convergence::new(reads, &self.written_keys));
+    }
+
+    fn node_of_client(&self, client: usize) -> Option<&str> {
+        self.convergence.as_ref()?.node(client)
+    }
+
+    fn expire(&mut self) {
+        self.convergence.iter_mut().for_each(|it| it.reads.is_expired = true);
     }
 
     fn probe(&self) -> AnyRequest {
@@ -189,6 +243,9 @@ impl Generator for Transactions {
     }
 
     fn last(&mut self, client: usize) -> Option<Operation> {
+        if let Some(convergence) = &mut self.convergence {
+            return convergence.next(client);
+        }
         let last =
             self.last.get_or_insert_with(|| round_robin(self.keys.all().collect(), self.clients));
         let keys = last[client].rchunks(FINAL_KEYS_MAX).next()?.to_vec();

@@ -4,7 +4,7 @@
 //! overwrite one contended key, on whose final value the nodes must agree. A final read names its
 //! node in its `value`.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::any::{AnyReply, AnyRequest};
 use serde_json::{Value as Json, json};
@@ -12,6 +12,7 @@ use serde_json::{Value as Json, json};
 use crate::client_streams::{ClientStreams, OpContext};
 use crate::generator::{Generator, ModelRef, Start};
 use crate::live_keys::KeyNames;
+use crate::replica_reads::{Read, ReplicaReads, without_retry};
 use crate::{Operation, Outcome, ReplyOutcome, register, reply};
 
 /// The name of the workload and of its model.
@@ -22,26 +23,21 @@ const READ_SHARE: f64 = 0.2;
 const CONTENDED_SHARE: f64 = 0.15;
 /// The number of the contended key. All other keys are numbered by their value, which is positive.
 const CONTENDED: u64 = 0;
-/// Once the nodes have had their time, one that fails this many final reads in a row is not asked
-/// again. It may be a backup that serves no reads.
-const FAILURES_MAX: u32 = 10;
 /// How often all nodes are asked for the contended key while they disagree.
 const ROUNDS_MAX: u32 = 3;
 
 pub(crate) struct WriteVerify {
     streams: ClientStreams,
     names: KeyNames,
-    /// The failed final reads in a row, for each node that is still asked.
-    failures: BTreeMap<String, u32>,
     /// The last acknowledged value by key number, or `None` if the key was written several times.
     acknowledged: BTreeMap<u64, Option<Json>>,
     written: BTreeSet<u64>,
-    /// The outstanding final reads. `None` before the final phase.
-    pending: Option<VecDeque<Operation>>,
+    finals: ReplicaReads,
+    /// Whether the final phase has begun.
+    is_last: bool,
     /// The value of the contended key at each node.
     contended: BTreeMap<String, Json>,
     rounds: u32,
-    is_expired: bool,
     /// Whether the last completed read lacks a write, or contradicts another node.
     is_unconfirmed: bool,
 }
@@ -51,13 +47,12 @@ impl WriteVerify {
         Box::new(WriteVerify {
             streams: ClientStreams::new(start.settings),
             names: start.names,
-            failures: start.nodes.iter().map(|it| (it.to_string(), 0)).collect(),
             acknowledged: BTreeMap::new(),
             written: BTreeSet::new(),
-            pending: None,
+            finals: ReplicaReads::new(start.nodes, start.nodes),
+            is_last: false,
             contended: BTreeMap::new(),
             rounds: 0,
-            is_expired: false,
             is_unconfirmed: false,
         })
     }
@@ -66,37 +61,23 @@ impl WriteVerify {
         Operation { f: "read", key: Some(self.names.name(key)), value: json!(node) }
     }
 
-    /// Reads of these keys at every node. Each key is read once before any is read again, so a
-    /// final phase that runs out of time has still seen all keys.
-    fn reads_everywhere(&self, keys: &[u64]) -> VecDeque<Operation> {
-        let nodes = Vec::from_iter(self.failures.keys());
-        let pass = |turn: usize| {
-            let nodes = &nodes;
-            (turn..).zip(keys).map(move |(at, key)| self.read(*key, Some(nodes[at % nodes.len()])))
-        };
-        (0..nodes.len()).flat_map(pass).collect()
-    }
-
     fn do_nodes_disagree(&self) -> bool {
         self.contended.values().any(|it| Some(it) != self.contended.values().next() || it.is_null())
     }
 
     fn record_final_read(&mut self, key: u64, operation: &Operation, outcome: &Outcome) {
-        let Some((node, pending)) = operation.value.as_str().zip(self.pending.as_mut()) else {
-            return;
-        };
-        let Some(failures) = self.failures.get_mut(node) else { return };
+        let node = operation.value.as_str().filter(|it| self.is_last && self.finals.asks(it));
+        let Some(node) = node else { return };
+        self.finals.completed(node, outcome);
         let Outcome::Ok(value) = outcome else {
-            *failures += 1;
-            pending.push_back(operation.clone());
-            if *failures >= FAILURES_MAX && self.is_expired {
-                pending.retain(|it| it.value != node);
-                self.failures.remove(node);
+            if self.finals.asks(node) {
+                self.finals.pending.push_back(Read { subject: key, node: node.to_owned() });
+            } else {
                 self.contended.remove(node);
             }
             return;
         };
-        *failures = 0;
+
         self.is_unconfirmed = match self.acknowledged.get(&key) {
             _ if key == CONTENDED => {
                 self.contended.insert(node.to_owned(), value.clone());
@@ -131,13 +112,8 @@ impl Generator for WriteVerify {
     }
 
     fn interpret(&self, _: usize, operation: &Operation, reply: &AnyReply) -> ReplyOutcome {
-        match reply::of_known(operation, reply, register::interpret) {
-            // Retries at one node would delay the reads at the others.
-            ReplyOutcome::Retry(why) if self.node(operation).is_some() => {
-                ReplyOutcome::Done(Outcome::Fail(why))
-            }
-            other => other,
-        }
+        let outcome = reply::of_known(operation, reply, register::interpret);
+        if self.node(operation).is_some() { without_retry(outcome) } else { outcome }
     }
 
     fn interpret_late(
@@ -182,7 +158,7 @@ impl Generator for WriteVerify {
     }
 
     fn expire(&mut self) {
-        self.is_expired = true;
+        self.finals.is_expired = true;
     }
 
     fn probe(&self) -> AnyRequest {
@@ -194,26 +170,25 @@ impl Generator for WriteVerify {
     }
 
     fn last(&mut self, client: usize) -> Option<Operation> {
-        if self.pending.is_none() {
+        if !std::mem::replace(&mut self.is_last, true) {
             let keys = self.acknowledged.keys().copied().filter(|it| *it != CONTENDED);
-            self.pending = Some(self.reads_everywhere(&Vec::from_iter(keys)));
+            self.finals.read_everywhere(&Vec::from_iter(keys));
         }
+
         // One client reads the contended key, so that the rounds do not overlap.
-        let is_contended = |it: &Operation| it.key == Some(self.names.name(CONTENDED));
-        let pending = self.pending.as_mut()?;
-        if let Some(at) = pending.iter().position(|it| client == 0 || !is_contended(it)) {
-            return pending.remove(at);
-        }
         let needs_round = match self.rounds {
             0 => self.acknowledged.contains_key(&CONTENDED),
             rounds => rounds < ROUNDS_MAX && self.do_nodes_disagree(),
         };
-        if client != 0 || !needs_round {
-            return None;
+        if client == 0 && needs_round && self.finals.pending.is_empty() {
+            self.rounds += 1;
+            self.finals.read_everywhere(&[CONTENDED]);
         }
-        self.rounds += 1;
-        self.pending = Some(self.reads_everywhere(&[CONTENDED]));
-        self.pending.as_mut()?.pop_front()
+
+        let at =
+            self.finals.pending.iter().position(|it| client == 0 || it.subject != CONTENDED)?;
+        let Read { subject, node } = self.finals.pending.remove(at)?;
+        Some(self.read(subject, Some(&node)))
     }
 
     fn is_unconfirmed(&self, _: &Outcome) -> bool {

@@ -13,7 +13,7 @@ use workloads::{Operation, Outcome};
 
 use super::answers::AnswerTally;
 use super::client::{Client, PendingOp, Stage, TargetedOp};
-use super::event::{Action, ClientIndex, Invoke, Nanos, nanos};
+use super::event::{Action, ClientIndex, Invoke, Nanos, Note, nanos};
 use super::limits;
 use super::lulls::Lulls;
 use super::op_source::{NextOp, OpSource};
@@ -42,6 +42,8 @@ pub struct Clients {
     clients: Vec<Client>,
     /// Operations that are pinned to one of these nodes may go to any node instead.
     excluded: Vec<usize>,
+    /// By node: whether it has served an operation, and has not redirected one since.
+    is_serving: Vec<bool>,
     /// Paused nodes at which some requests do not time out.
     held_at: Vec<usize>,
     /// Periods of reduced load. `None` after the last heal.
@@ -100,6 +102,7 @@ impl Clients {
         Clients {
             clients: (0..count).map(|client| Client::new(seed, client, plan.nodes.len())).collect(),
             excluded: Vec::new(),
+            is_serving: vec![false; plan.nodes.len()],
             held_at: Vec::new(),
             lulls: lull_period.map(|period| {
                 Lulls::new(seed, nanos(period), plan.min_ok).trickling(plan.trickle.map(nanos))
@@ -341,6 +344,30 @@ impl Clients {
         for (client, operation) in self.successes.failing().filter(|_| self.answers.nodes.is_some())
         {
             self.clients[client].queued.extend(workload.look(client, operation));
+        }
+    }
+
+    /// After the final operations: makes the clients of these workloads read each node that is not
+    /// excluded.
+    pub fn read_each_node(
+        &mut self,
+        now: Nanos,
+        parts: &[usize],
+        workload: &mut Generators,
+        out: &mut Vec<Action>,
+    ) {
+        let (mut nodes, mut awaited) = (Vec::new(), Vec::new());
+        for (at, node) in self.plan.nodes.iter().enumerate() {
+            nodes.extend((!self.excluded.contains(&at)).then(|| node.clone()));
+            awaited.extend(self.is_serving[at].then(|| node.clone()));
+        }
+        parts.iter().for_each(|&part| workload.read_each_node(part, &nodes, &awaited));
+        out.push(Action::Note(Note::ReadsEachNode(self.plan.nodes.clone())));
+
+        self.mode = Mode::Finishing;
+        for (at, client) in self.clients.iter_mut().enumerate() {
+            client.due = now;
+            client.is_done = !parts.contains(&(at % workload.count()));
         }
     }
 

@@ -400,6 +400,8 @@ pub enum Note {
     Overloaded(Vec<(Nanos, Nanos)>),
     /// The wait for progress is over.
     Recovery(Recovery),
+    /// The final reads of transactions at each node begin. Holds the nodes that take clients.
+    ReadsEachNode(Vec<NodeId>),
     /// The result of comparing replicas: the number of keys, and the differing ones.
     Replicas(Json),
 }

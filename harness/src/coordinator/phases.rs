@@ -495,6 +495,13 @@ impl Coordinator {
             self.clients.cancel_queued();
         }
 
+        if let Phase::FinalReads { until, .. } = self.phase
+            && self.clients.is_idle()
+            && !self.recovery.read_at_each_node.is_empty()
+        {
+            return Some(self.read_each_node(now, until, out));
+        }
+
         self.clients.is_idle().then(|| match &mut self.replicas {
             Some(replicas) => {
                 replicas.exclude(|node| self.nodes.has_failed(node));
@@ -508,6 +515,18 @@ impl Coordinator {
             }
             None => self.begin_stop(now, Ending::Completed, out),
         })
+    }
+
+    /// So far, any node could serve a final read, which hides a replica that never converges.
+    fn read_each_node(&mut self, now: Nanos, until: Nanos, out: &mut Vec<Action>) -> Phase {
+        // A removed member need not converge, and an unfinished change may have removed any node.
+        let is_membership_unsettled = self.faults.operator.membership_problem().is_some();
+        self.clients.exclude(|node| is_membership_unsettled || self.nodes.has_failed(node));
+        let parts = std::mem::take(&mut self.recovery.read_at_each_node);
+        self.clients.read_each_node(now, &parts, &mut self.workload, out);
+
+        let until = until.max(now.saturating_add(nanos(limits::FINAL_READS)));
+        Phase::FinalReads { until, reserve: self.recovery.verification_time, ok: self.totals().ok }
     }
 
     fn await_exits(

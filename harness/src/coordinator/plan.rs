@@ -195,6 +195,8 @@ pub struct RecoveryPlan {
     pub forwards: bool,
     /// How long final reads may lack an acknowledged write, if that is checked.
     pub durable_within: Option<Duration>,
+    /// The indexes of the workloads whose final reads are followed by reads at each node.
+    pub read_at_each_node: Vec<usize>,
     /// The extra time for final reads whose number grows with the length of the run.
     pub verification_time: Duration,
 }

@@ -23,11 +23,10 @@ use history::findings::Extent;
 use history::tally::Tally;
 
 pub use history::checker_choice::CheckerChoice;
-pub use history::durability::DURABILITY;
+pub use history::durability::{DURABILITY, WRITE_VERIFY};
 pub use history::file::history_file;
 pub use history::init::Init;
 pub(crate) use history::split::workloads as history_workloads;
-pub use history::write_verify::MODEL as WRITE_VERIFY;
 pub use run::EXCLUSIONS;
 use run::assertions::ASSERTIONS;
 pub use run::availability::AVAILABILITY;

@@ -41,6 +41,8 @@ pub struct Quirks {
     pub short_comparison: bool,
     /// The workload `api` does not compare the blank lines of replies.
     pub no_blank_lines: bool,
+    /// The final reads of transactions do not visit each node, and their staleness is not checked.
+    pub no_convergence: bool,
 }
 
 impl Manifest {
@@ -62,6 +64,7 @@ impl Manifest {
             no_node_surveys: !self.internal.surveys_nodes,
             short_comparison: !self.internal.awaits_replicas,
             no_blank_lines: !self.internal.compares_blank_lines,
+            no_convergence: !self.internal.checks_convergence,
         }
     }
 }

@@ -150,8 +150,11 @@ impl Prepared {
             progress: system.family().progress,
             confirmation: system.promises.confirmation(),
             forwards: system.model.forwards && can.routes_messages,
-            durable_within: self.workloads.final_time(self.recovery_limit()),
-            verification_time: self.workloads.verification_time(self.scenario.time_limit.0),
+            durable_within: self.workloads.final_time(self.recovery_limit(), self.quirks),
+            read_at_each_node: self.workloads.read_at_each_node(self.quirks),
+            verification_time: self
+                .workloads
+                .verification_time(self.scenario.time_limit.0, self.quirks),
         }
     }
 

@@ -156,7 +156,7 @@ impl Prepared {
         subnet: Option<String>,
         workload: &Generators,
     ) -> Manifest {
-        let parts = self.workloads.parts(workload, self.recovery_limit());
+        let parts = self.workloads.parts(workload, self.recovery_limit(), self.quirks);
         let first = &parts[0];
         let is_foreign = self.built.system.client.is_some();
         let traces =
@@ -224,6 +224,7 @@ impl Prepared {
         manifest.internal.surveys_nodes = !self.quirks.no_node_surveys;
         manifest.internal.awaits_replicas = !self.quirks.short_comparison;
         manifest.internal.compares_blank_lines = !self.quirks.no_blank_lines;
+        manifest.internal.checks_convergence = !self.quirks.no_convergence;
         manifest.internal.needs_majority = self.built.system.model.needs_majority;
         manifest.internal.commit = release::commit().map(str::to_owned);
         manifest.internal.draws_datagram_faults = !self.quirks.no_datagram_faults

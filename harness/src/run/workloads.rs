@@ -18,7 +18,7 @@ use workloads::generator::{Generators, ModelRef};
 use super::UsageError;
 use super::api::ApiWorkload;
 use crate::judge::{CheckerChoice, Init, Part, WRITE_VERIFY, history_part, note_answer};
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, Quirks};
 use crate::programs::api::ApiGenerator;
 use crate::programs::{self, OwnWorkload, ProgramGenerator};
 use crate::system::test_commands::{self, TestCommands};
@@ -31,6 +31,9 @@ pub struct Workloads {
     promises: Promises,
     /// The system's `model.durable`.
     is_durable: bool,
+    /// The number of nodes that take clients.
+    client_nodes: usize,
+    clients: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -57,6 +60,10 @@ impl Chosen {
     fn appends(&self) -> bool {
         self.entry()
             .is_some_and(|entry| entry.description.model == CheckerChoice::ListAppend.name())
+    }
+
+    fn transacts(&self) -> bool {
+        self.entry().is_some_and(|entry| entry.need == Need::Transactions)
     }
 
     fn verifies_writes(&self) -> bool {
@@ -175,7 +182,13 @@ impl Workloads {
             let level = scenario.consistency.parse::<Isolation>();
             promises.transactions = Some(level.map_err(|error| UsageError(error.to_string()))?);
         }
-        Ok(Workloads { all, promises, is_durable: system.model.durable })
+        Ok(Workloads {
+            all,
+            promises,
+            is_durable: system.model.durable,
+            client_nodes: system.client_nodes(&system.nodes(scenario.nodes)).len(),
+            clients: scenario.clients as usize,
+        })
     }
 
     /// Whether a workload is custom, so that operations may have any name.
@@ -238,60 +251,126 @@ impl Workloads {
         manifest.write(&run.manifest())
     }
 
-    /// How long an acknowledged write may be missing from the final reads, if the check
-    /// `durability` applies to the workload. It does not apply to transactions at strong snapshot
-    /// isolation or above, where a single such read is already an anomaly.
-    fn durable_within(&self, chosen: &Chosen, recovery_limit: Duration) -> Option<Duration> {
+    /// Whether the isolation level makes any stale read of a transaction an anomaly.
+    fn has_fresh_transactions(&self) -> bool {
+        self.promises.level().implies(Level::StrongSnapshotIsolation.into())
+    }
+
+    /// Whether the check `durability` applies to the workload.
+    fn checks_durability(&self, chosen: &Chosen, quirks: Quirks) -> bool {
+        if !chosen.transacts() {
+            return chosen.verifies_writes();
+        }
+        if !self.is_durable || self.has_fresh_transactions() {
+            return false;
+        }
+        // An isolation level alone does not make the replicas of a register agree.
+        chosen.appends() || self.promises.reads != Reads::Linearizable && !quirks.no_convergence
+    }
+
+    /// The indexes of the workloads of transactions that end with reads at each node.
+    pub fn read_at_each_node(&self, quirks: Quirks) -> Vec<usize> {
+        let applies =
+            |&at: &usize| self.all[at].transacts() && self.checks_durability(&self.all[at], quirks);
+        let parts = Vec::from_iter((0..self.all.len()).filter(applies));
+
+        // The ordinary final reads of lists already wait for one node.
+        let is_redundant = self.client_nodes == 1 && parts.iter().all(|&at| self.all[at].appends());
+        if quirks.no_convergence || is_redundant { Vec::new() } else { parts }
+    }
+
+    /// Whether the workload's checks enforce the limit that `promises.reads` puts on stale reads.
+    fn enforces_reads(&self, chosen: &Chosen, quirks: Quirks) -> bool {
+        let Some(entry) = chosen.entry() else {
+            return match self.promises.reads {
+                Reads::Linearizable => true,
+                Reads::Within(_) => false,
+                Reads::Eventual => matches!(chosen, Chosen::Api(_)),
+            };
+        };
+
+        match (self.promises.reads, entry.need) {
+            (Reads::Linearizable, _) | (Reads::Within(_), Need::FreshReads) => true,
+            (_, Need::Transactions) if self.has_fresh_transactions() => true,
+            (_, Need::Transactions) if quirks.no_convergence => false,
+            (Reads::Within(_), need) => need == Need::Transactions,
+            // Each client of a set makes its final reads at one node.
+            (Reads::Eventual, Need::FreshReads) => {
+                self.clients >= self.all.len() * self.client_nodes
+            }
+            (Reads::Eventual, _) => {
+                entry.is_copied
+                    || chosen.name() == message_stream::NAME
+                    || self.checks_durability(chosen, quirks)
+            }
+        }
+    }
+
+    /// How long an acknowledged write may be missing from the final reads, if that is checked.
+    fn durable_within(
+        &self,
+        chosen: &Chosen,
+        recovery_limit: Duration,
+        quirks: Quirks,
+    ) -> Option<Duration> {
         let staleness = match self.promises.reads {
             Reads::Within(span) => span.0,
             Reads::Eventual => CONVERGENCE,
             Reads::Linearizable => Duration::ZERO,
         };
-        let is_implied = self.promises.level().implies(Level::StrongSnapshotIsolation.into());
-        let applies =
-            chosen.verifies_writes() || self.is_durable && chosen.appends() && !is_implied;
-        applies.then(|| recovery_limit.max(staleness))
+        self.checks_durability(chosen, quirks).then(|| recovery_limit.max(staleness))
     }
 
     /// The extra time for final operations. Each stream and consumer may be a separate consensus
     /// group, and only the final operations on it show whether it has recovered.
-    pub fn final_time(&self, recovery_limit: Duration) -> Option<Duration> {
+    pub fn final_time(&self, recovery_limit: Duration, quirks: Quirks) -> Option<Duration> {
         let has_streams = self.all.iter().any(|it| it.name() == message_stream::NAME);
         let of_streams = has_streams.then(|| recovery_limit.max(STREAM_RECOVERY_MIN));
         self.all
             .iter()
-            .filter_map(|it| self.durable_within(it, recovery_limit))
+            .filter_map(|it| self.durable_within(it, recovery_limit, quirks))
             .chain(of_streams)
             .max()
     }
 
     /// The extra time in which the final reads may read every written key at several nodes.
-    pub fn verification_time(&self, time_limit: Duration) -> Duration {
-        let is_needed = self.all.iter().any(Chosen::verifies_writes);
+    pub fn verification_time(&self, time_limit: Duration, quirks: Quirks) -> Duration {
+        let is_needed = self.all.iter().any(Chosen::verifies_writes)
+            || !self.read_at_each_node(quirks).is_empty();
         if is_needed { time_limit.saturating_mul(3) } else { Duration::ZERO }
     }
 
     /// The model and parameters by which each workload's history is judged.
-    pub fn parts(&self, behaviours: &Generators, recovery_limit: Duration) -> Vec<Part> {
+    pub fn parts(
+        &self,
+        behaviours: &Generators,
+        recovery_limit: Duration,
+        quirks: Quirks,
+    ) -> Vec<Part> {
         let part = |((name, judged_by), chosen): ((&str, ModelRef), &Chosen)| {
             let WorkloadModel { name: model, init } = recorded(&judged_by);
+            let is_enforced = self.enforces_reads(chosen, quirks);
             let mut part = Part {
                 workload: name.to_owned(),
                 model,
                 init,
                 consistency: None,
                 reads_within: None,
-                durable_within: self.durable_within(chosen, recovery_limit).map(Span),
+                durable_within: self.durable_within(chosen, recovery_limit, quirks).map(Span),
+                unchecked_reads: (!is_enforced).then(|| self.promises.reads.to_string()),
             };
-            let need = chosen.entry().map(|entry| entry.need);
-            match (need, self.promises.reads) {
-                (Some(Need::Transactions), _) => {
-                    let level = self.promises.level();
-                    let is_said = level != Isolation::default();
-                    part.consistency = is_said.then(|| level.name().to_owned());
-                }
-                (Some(Need::FreshReads), Reads::Within(span)) => part.reads_within = Some(span),
-                _ => {}
+
+            if chosen.transacts() {
+                let level = self.promises.level();
+                let is_said = level != Isolation::default();
+                part.consistency = is_said.then(|| level.name().to_owned());
+            }
+            let is_implied = chosen.transacts() && self.has_fresh_transactions();
+            if let Reads::Within(span) = self.promises.reads
+                && is_enforced
+                && !is_implied
+            {
+                part.reads_within = Some(span);
             }
             part
         };
@@ -422,6 +501,7 @@ mod tests {
         Ok(workloads.parts(
             &workloads.begin(&settings, Keys::Text, &[]).unwrap(),
             scenario.recovery_limit.0,
+            Quirks::default(),
         ))
     }
 
@@ -436,7 +516,7 @@ mod tests {
         assert_eq!(judged("set", "reads = \"5s\""), ("set".into(), None, said("5s")));
         assert_eq!(judged("set", "reads = \"eventual\""), ("g-set".into(), None, None));
         assert_eq!(judged("list-append", ""), ("list-append".into(), None, None));
-        let serializable = ("list-append".into(), said("serializable"), None);
+        let serializable = ("list-append".into(), said("serializable"), said("5s"));
         assert_eq!(judged("list-append", "reads = \"5s\""), serializable);
         assert_eq!(judged("queue", "reads = \"eventual\""), ("queue".into(), None, None));
         assert_eq!(parts("register, set", "").unwrap().len(), 2);
@@ -449,10 +529,28 @@ mod tests {
             ("list-append", "transactions = \"serializable\"", Some(30)),
             ("list-append", "transactions = \"strong-read-committed\"", Some(30)),
             ("list-append", "reads = \"50s\"", Some(50)),
+            ("rw-register", "reads = \"eventual\"", Some(30)),
             ("rw-register", "transactions = \"serializable\"", None),
         ] {
             let within = parts(workload, promises).unwrap()[0].durable_within;
             assert_eq!(within.map(|it| it.0.as_secs()), seconds, "{workload} {promises}");
+        }
+    }
+
+    #[test]
+    fn a_promise_that_no_check_enforces_is_recorded() {
+        for (workload, reads, is_enforced) in [
+            ("bank", "linearizable", true),
+            ("bank", "1s", false),
+            ("bank", "eventual", false),
+            ("write-verify", "1s", false),
+            ("write-verify", "eventual", true),
+            ("rw-register", "1s", true),
+            ("rw-register", "eventual", true),
+            ("set", "eventual", true),
+        ] {
+            let part = parts(workload, &format!("reads = '{reads}'")).unwrap().remove(0);
+            assert_eq!(part.unchecked_reads.is_none(), is_enforced, "{workload} {reads}");
         }
     }
 

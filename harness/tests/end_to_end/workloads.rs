@@ -190,6 +190,35 @@ fn an_unread_append_is_lost_only_if_final_reads_keep_missing_it() {
 
 #[test]
 #[ignore = "second tier"]
+fn a_standby_may_lag_or_refuse_but_must_keep_the_promise_on_reads() {
+    if !has_python("a standby") {
+        return;
+    }
+    let scene = Scene::new("standby");
+    scene.file("standby.py", include_str!("../fixtures/standby.py"));
+    let system = "name = 'standby'\nmodes = ['lockstep']\nfeatures = []
+        command = ['python3', '-IS', '{system_dir}/standby.py']
+        defaults = { mode = 'lockstep', nodes = 2, time_limit = '3s', recovery_limit = '6s', rate = 50, min_ok = 1, faults = ['none'] }
+        model = { family = 'none', durable = true, retry_safe = false, peer_delivery = 'fifo' }";
+
+    for workload in ["list-append", "rw-register"] {
+        for (reads, delay, code, expected) in [
+            ("eventual", 999, VIOLATION, "durability: diverged-replicas"),
+            ("eventual", -1, VALID, "keys at n2, which served no final read"),
+            ("3s", 2, VALID, "reads reflect the writes"),
+            ("1s", 2, VIOLATION, "staleness: stale-read"),
+        ] {
+            scene.file("s.toml", format!("{system}\npromises.reads = '{reads}'"));
+            let flags = format!("--workload {workload} --env DELAY={delay} --seed 1 --format json");
+            let done = scene.whitewater(&format!("run --system s.toml {flags} --out out"));
+            let verdict = done.expect(code).json();
+            assert!(verdict.to_string().contains(expected), "{flags}: {verdict}");
+        }
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
 fn run_and_check_use_the_initial_state() {
     if !has_python("run --init") {
         return;

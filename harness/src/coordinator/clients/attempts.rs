@@ -90,6 +90,7 @@ impl Clients {
                 };
                 self.answers.answered(current.operation.f, invoked_at);
                 let served = matches!(outcome, Outcome::Ok(_)).then_some(Served { invoked_at });
+                self.is_serving[node] |= served.is_some();
                 if served.is_some() && is_write {
                     self.writer = self.plan.follows_writes.then(|| self.plan.nodes[node].clone());
                 }
@@ -118,6 +119,7 @@ impl Clients {
                 };
                 let hint = self.plan.nodes.iter().position(|id| Some(id) == leader.as_ref());
                 let hint = hint.filter(|&hint| hint != node);
+                self.is_serving[node] &= hint.is_none();
                 self.answers.refusal = Some(Refusal { leader });
                 self.retry(at, hint, why, now, workload, out);
                 (None, None)
@@ -187,8 +189,9 @@ impl Clients {
         workload: &Generators,
     ) -> Option<usize> {
         let position = |name| self.plan.nodes.iter().position(|id| id.as_str() == name);
-        let named = workload.node(at, operation).and_then(position);
+        let named = workload.node(at, operation).or_else(|| workload.node_of_client(at));
         named
+            .and_then(position)
             .or_else(|| workload.home(at, self.plan.nodes.len(), self.mode == Mode::Finishing))
             .filter(|node| !self.excluded.contains(node) || workload.reads_replicas(at))
     }

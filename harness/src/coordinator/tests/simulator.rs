@@ -195,6 +195,7 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
             confirmation: None,
             forwards: false,
             durable_within: None,
+            read_at_each_node: Vec::new(),
             verification_time: seconds(0),
         },
         exits: ExitPlan { durable: true, ..ExitPlan::default() },

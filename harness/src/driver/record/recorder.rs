@@ -232,6 +232,10 @@ impl Recorder {
             Note::Unready(unready) => manifest.internal.unready = Some(unready),
             Note::Obstacle(why) => manifest.internal.obstacle = Some(why),
             Note::MajorityLost => manifest.internal.majority_lost_at = Some(time),
+            Note::ReadsEachNode(nodes) => {
+                manifest.internal.node_reads =
+                    Some(crate::manifest::NodeReads { since: time, nodes });
+            }
             Note::Unclear(outputs) => manifest.internal.unclear_outputs = outputs,
             Note::Healed => {
                 manifest.times.healed_at = Some(time);

@@ -17,8 +17,8 @@ use super::quiescence::QuiescentReads;
 use super::tally::Origin;
 use super::transactions::{self, Kind};
 use super::{
-    ambiguous_model, coverage, events, maelstrom, merge, message_stream, object, revisioned, split,
-    workload_checks, workload_detection, write_verify,
+    ambiguous_model, coverage, durability, events, maelstrom, merge, message_stream, object,
+    revisioned, split, workload_checks, workload_detection,
 };
 use crate::judge::watch::Watch;
 use crate::judge::{
@@ -137,9 +137,7 @@ impl HistoryFile<'_> {
             (CheckerChoice::WriteVerify, _) if init.is_some() => {
                 refused(format!("{model} takes no --init"))
             }
-            (CheckerChoice::WriteVerify, _) => {
-                write_verify::judge(source, None, Origin::File, watch)
-            }
+            (CheckerChoice::WriteVerify, _) => durability::judge(source, None, Origin::File, watch),
             (CheckerChoice::Workload(question), _) => {
                 workload_checks::judge(source, question, init, Origin::File, watch)
             }

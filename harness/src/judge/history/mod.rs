@@ -1,5 +1,6 @@
 //! Checks one client history: selects the checker, runs it and reports its findings.
 
+mod accesses;
 mod ambiguous_model;
 pub(super) mod checker_choice;
 mod coverage;
@@ -17,8 +18,8 @@ mod performance;
 mod quiescence;
 pub(super) mod revisioned;
 pub(super) mod split;
+pub(super) mod staleness;
 pub(super) mod tally;
 pub(super) mod transactions;
 pub(super) mod workload_checks;
 mod workload_detection;
-pub(super) mod write_verify;

@@ -33,7 +33,7 @@ mod upgrade;
 pub(super) mod violations;
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use checker::history::History;
 use checker::model::ModelKind;
@@ -49,16 +49,15 @@ use serde_json::Value as Json;
 
 use super::causes::causes;
 use super::finding::{self, Findings};
+use super::history::durability::{self, Deadline};
 use super::history::findings::{Entries, Extent};
 use super::history::model::Model;
 use super::history::object::{self, CheckRequest, Claim, Judged};
 use super::history::tally::{FaultTimes, Origin};
 use super::history::transactions::{self, Kind};
-use super::history::write_verify;
-use super::history::{durability, durability::Lists, events, workload_checks};
+use super::history::{events, staleness, workload_checks};
 use super::watch::{Ended, Watch};
 use super::{CheckerChoice, HistoryJudged, Init, JudgeError, Options, Part, add_duration};
-use crate::host::suspensions;
 use crate::manifest::Manifest;
 use crate::nemesis::confirmation;
 use crate::programs;
@@ -243,6 +242,7 @@ impl RunJudge<'_> {
         let uncovered = checks.extract_if(.., |check| check.name == Check::NOT_COVERED);
         let mut uncovered: Vec<String> = uncovered.map(|check| check.reason).collect();
         uncovered.extend_from_slice(&tested.not_covered);
+        uncovered.extend(parts::of(self.manifest).iter().filter_map(Part::not_covered));
         uncovered.extend(commands::not_covered(self.manifest));
         uncovered.extend(states::not_covered(self.manifest));
         uncovered.extend(actions::not_covered(self.manifest));
@@ -371,6 +371,7 @@ fn judge_histories(
         let source = parts::source(run, manifest, at, part_count)?;
         let watch = || Watch::start(limits, options.at_once);
         let healed_ns = manifest.times.healed_at.filter(|_| is_settled);
+        let deadline = part.durable_within.map(|within| Deadline { healed_ns, within });
 
         if [programs::MODEL, crate::system::api::WORKLOAD].contains(&&*part.model)
             || manifest.internal.commands.is_some()
@@ -411,22 +412,25 @@ fn judge_histories(
                     origin,
                     &watch(),
                 )?;
-                if let Some(within) = part.durable_within {
-                    judged.checks.extend(durability::check::<Lists>(
+                if let Some(deadline) = deadline {
+                    let node_reads = manifest.internal.node_reads.as_ref();
+                    judged.checks.extend(durability::of_transactions(
                         &source,
-                        |_| (healed_ns, within),
+                        kind,
+                        deadline,
+                        node_reads,
                         &watch(),
                     )?);
+                }
+                if let Some(bound) = part.staleness_bound(manifest) {
+                    judged.checks.extend(staleness::check(&source, kind, bound, &watch())?);
                 }
                 judged
             }
             CheckerChoice::Revisioned => {
                 super::history::revisioned::judge(&source, None, options.verify, origin, &watch())?
             }
-            CheckerChoice::WriteVerify => {
-                let deadline = part.durable_within.map(|within| (healed_ns, within));
-                write_verify::judge(&source, deadline, origin, &watch())?
-            }
+            CheckerChoice::WriteVerify => durability::judge(&source, deadline, origin, &watch())?,
             CheckerChoice::Stream => {
                 super::history::message_stream::judge(&source, init, origin, &watch())?
             }
@@ -438,8 +442,8 @@ fn judge_histories(
     }
 
     let mut judged = super::history::merge::merge(judged);
-    if parts::of(manifest).iter().any(|it| it.model == write_verify::MODEL) {
-        judged.checks.iter_mut().for_each(write_verify::mention_eventual_reads);
+    if parts::of(manifest).iter().any(|it| it.model == durability::WRITE_VERIFY) {
+        judged.checks.iter_mut().for_each(durability::mention_eventual_reads);
     }
 
     if manifest.internal.has_late_replies && judged.extent == Extent::Whole {
@@ -488,11 +492,7 @@ fn judge_history_of(
         verify: options.verify,
         claim: has_claim.then_some(&claim as Claim<'_>),
         is_of_run: true,
-        // Extend the staleness bound by the harness's suspensions: if the whole machine was paused,
-        // the replicas fell behind by that much more.
-        reads_within: part
-            .reads_within
-            .map(|span| span.0 + Duration::from_nanos(suspensions::of(manifest).run_ns)),
+        reads_within: part.staleness_bound(manifest),
     };
 
     let is_tried_later = has_claim && model == Model::Standard(ModelKind::CasRegister);

@@ -5,6 +5,7 @@ use std::fs::File;
 use std::io::{BufRead, BufReader, BufWriter, Seek, Write};
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use checker::history::{HistoryBuilder, Operation};
 use checker::transactions::{Isolation, UnknownLevel};
@@ -13,6 +14,7 @@ use results::{Check, Error, RunDir};
 use serde::Deserialize;
 use serde_json::Value as Json;
 
+use crate::host::suspensions;
 use crate::judge::JudgeError;
 use crate::judge::compat;
 use crate::judge::finding::{Examined, Finding};
@@ -21,6 +23,7 @@ use crate::judge::signature::{Signature, is_built_in, text};
 use crate::manifest::Manifest;
 pub use crate::manifest::Part;
 use crate::programs::Answer;
+use crate::system::Reads;
 
 impl Part {
     /// The part's model.
@@ -48,7 +51,25 @@ impl Part {
 
     /// Whether `model` in `run.json` describes the part fully.
     fn is_plain(&self) -> bool {
-        self.consistency.is_none() && self.reads_within.is_none() && self.durable_within.is_none()
+        self.consistency.is_none()
+            && self.reads_within.is_none()
+            && self.durable_within.is_none()
+            && self.unchecked_reads.is_none()
+    }
+
+    /// The staleness bound, extended by the harness's suspensions: if the whole machine was paused,
+    /// the replicas fell behind by that much more.
+    pub fn staleness_bound(&self, manifest: &Manifest) -> Option<Duration> {
+        Some(self.reads_within?.0 + Duration::from_nanos(suspensions::of(manifest).run_ns))
+    }
+
+    /// The promise on reads that the part's checks do not cover.
+    pub fn not_covered(&self) -> Option<String> {
+        let promise = match self.unchecked_reads.as_ref()?.parse() {
+            Ok(Reads::Within(bound)) => format!("the staleness bound of {bound}"),
+            _ => "the convergence of each node's reads".to_owned(),
+        };
+        Some(format!("{promise}, which is not applied to the workload {}", self.workload))
     }
 }
 
@@ -71,6 +92,7 @@ pub fn of(manifest: &Manifest) -> Vec<Part> {
             consistency: None,
             reads_within: None,
             durable_within: None,
+            unchecked_reads: None,
         }]
     })
 }

@@ -45,6 +45,7 @@ const CHECKS: &[&str] = &[
     COMMANDS,
     "confidentiality",
     "durability",
+    "staleness",
     REPLICAS,
     LOG_ALARMS,
     "node-contract",
