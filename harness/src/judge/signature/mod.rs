@@ -8,7 +8,6 @@
 //! Soak groups, known failures, `score`, `shrink`, `[expect]` and `replay` all compare failures
 //! with [`Signature::matches`]. Users' files contain signatures, so anomaly names are stable.
 
-pub(super) mod anomaly;
 pub(super) mod text;
 
 use std::fmt;
