@@ -157,6 +157,11 @@ impl Examination<'_> {
         // Unless the history has every write, an unrecorded request may explain a put or a refusal.
         let is_whole = scope.is_complete && scope.start == 1;
         let mut overwritten = Ok(Vec::new());
+        if leaks.is_some() && scope.is_complete && !is_whole {
+            let doubt =
+                "a put of a refused transaction was observed, unless the store already held it";
+            self.judgement.doubt.get_or_insert(doubt.to_owned());
+        }
         if let Some((leaks, reads)) = leaks.filter(|_| is_whole) {
             self.found.extend(leaks.violations);
             self.cut_at(leaks.revision, &scope);

@@ -18,7 +18,7 @@ pub struct Violation {
     pub key: Option<String>,
     /// The contradiction, as a sentence.
     pub why: String,
-    /// The evidence, as indices into [`History::operations`].
+    /// The evidence, as indices into `History::operations`.
     pub operations: Vec<usize>,
     /// The subset of `operations` whose responses show the violation. The others are context.
     pub observers: Vec<usize>,

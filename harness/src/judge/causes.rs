@@ -9,7 +9,7 @@ use super::compat;
 use super::finding::{Examined, Finding, Findings};
 use super::run::liveness::WERE_ALL_RUNNING;
 use super::signature::Signature;
-use super::{LOG_ALARMS, UNEXPECTED_EXIT};
+use super::{AVAILABILITY, LOG_ALARMS, UNEXPECTED_EXIT};
 
 /// The stat that names the earliest violated check, if a node crashed later.
 pub const BEFORE_EXIT: &str = "violated_before_exit";
@@ -71,10 +71,15 @@ pub fn every_cause(verdict: &RunVerdict) -> Vec<Finding> {
     let exits = exits(&all);
     all.retain(|it| !is_consequence(verdict, it, &exits));
 
+    // A finding without a time concerns the end of the run, unless it is a message. That may have
+    // come at any time, so no order is known.
+    let is_timed = all.iter().all(|it| it.onset_ns.is_some() || !it.signature.is_message());
+
     // The most specific leads among findings of one moment, and among those without times.
     let before_exit = verdict.stats.get(BEFORE_EXIT).and_then(Json::as_str);
     all.sort_by_cached_key(|it| {
-        (beginning(it, &exits), Some(it.check.name.as_str()) != before_exit, it.signature.rank())
+        let began = is_timed.then(|| beginning(it, &exits));
+        (began, Some(it.check.name.as_str()) != before_exit, it.signature.rank())
     });
     all
 }
@@ -105,7 +110,10 @@ fn is_consequence(verdict: &RunVerdict, finding: &Finding, exits: &[Finding]) ->
 
     // A crash explains a lack of progress, unless every node was running again.
     if signature.is_about_progress() {
-        return !exits.is_empty() && check.evidence[WERE_ALL_RUNNING] != true;
+        // An outage that had already ended is not its doing.
+        let end = finding.time_ns.filter(|_| check.name == AVAILABILITY).unwrap_or(u64::MAX);
+        return exits.iter().any(|it| it.onset_ns <= Some(end))
+            && check.evidence[WERE_ALL_RUNNING] != true;
     }
 
     // The alarm of a crash adds nothing to its exit, except that further alarms may be unlisted.
@@ -151,5 +159,19 @@ mod tests {
             RunVerdict::new("x", expected.into_iter().rev().map(check).collect(), Vec::new());
         let order = Vec::from_iter(causes(&verdict).iter().map(|it| it.signature.to_string()));
         assert_eq!(order, expected.map(|(signature, _)| signature));
+    }
+
+    #[test]
+    fn a_later_crash_does_not_explain_an_outage() {
+        let check = |name: &str, time| {
+            let found = Finding::new(name, name.into(), "", Json::Null);
+            Finding { onset_ns: Some(time), time_ns: Some(time), ..found }
+                .into_check(Examined::Whole)
+        };
+
+        for (crashed_at, failures) in [(8, 1), (9, 2)] {
+            let checks = vec![check(AVAILABILITY, 8), check(UNEXPECTED_EXIT, crashed_at)];
+            assert_eq!(causes(&RunVerdict::new("x", checks, Vec::new())).len(), failures);
+        }
     }
 }

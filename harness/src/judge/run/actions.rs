@@ -26,8 +26,10 @@ pub fn excuse(manifest: &Manifest, checks: &mut [Check]) {
             && it.status.starts_with("exit code")
             && !crash_log::shows_defect(&it.log_tail)
     };
+    let has_child_crashed = manifest.internal.child_crashes.iter().any(|it| it.excuse.is_none());
     let may_follow = |check: &Check| match check.name.as_str() {
         LOG_ALARMS | ASSERTIONS => false,
+        UNEXPECTED_EXIT if has_child_crashed => false,
         UNEXPECTED_EXIT => !manifest.exits.is_empty() && manifest.exits.iter().all(is_orderly),
         _ => {
             let mut all = Findings::of(check).into_iter().flat_map(|it| it.all);

@@ -197,6 +197,8 @@ pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> Ve
             if let Some(first) = doubtful.first() {
                 let why = "a command was killed, and its missing operations may explain this";
                 checks.push(unknown(format!("{why}: {}", first.check.reason)));
+                let rest = "the findings that a killed command may explain".to_owned();
+                found.examined = found.examined.and(Examined::UpTo { unexamined: 0, rest });
             }
 
             found.all.iter_mut().for_each(unlink);

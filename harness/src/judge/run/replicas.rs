@@ -218,7 +218,7 @@ fn divergence(own: &Json, evidence: Json) -> Finding {
     let reason = format!("{key} diverges {when}{others}: {}", difference(&values));
     let mut found = Finding {
         keys: names(key),
-        nodes: values.keys().map(|it| NodeId::new(it)).collect(),
+        nodes: values.keys().map(NodeId::new).collect(),
         ..Finding::new(REPLICAS, signature(key, &values), reason, evidence)
     };
     if !has_version(own) {
