@@ -18,7 +18,7 @@ use super::output::{BOLD, DIM, GREEN, PLAIN, RED, YELLOW};
 use super::text::{Page, plain};
 use crate::host::cpu_meter::CPU_STAT;
 use crate::host::shell::quoted;
-use crate::judge::causes::{causes, findings};
+use crate::judge::causes::{causes, every_cause, findings};
 use crate::judge::finding::Finding;
 use crate::judge::logs;
 use crate::judge::{
@@ -36,6 +36,8 @@ pub const TEXT_AT: usize = 11;
 const AROUND_LINES: usize = 12;
 /// The context lines after the counterexample's last event.
 const AFTER_LINES: usize = 2;
+/// The further keys that are named for one signature.
+const KEYS_SHOWN: usize = 8;
 
 /// Writes a verdict. With `verbose`, also lists every check.
 pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
@@ -57,6 +59,7 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
         Overall::Valid => valid(page, verdict),
         Overall::Violation => {
             violations(page, verdict, verbose);
+            further_keys(page, verdict);
             unexamined(page, verdict);
             if verdict.stats.get(logs::CLUSTERS).and_then(Json::as_u64) > Some(1) {
                 listed(
@@ -321,6 +324,23 @@ fn violations(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
         for Finding { check, .. } in others {
             page.item(2, (RED, &check.name), 4, &check.reason);
         }
+        page.gap();
+    }
+}
+
+/// Names the keys of the findings that repeat a signature, and so are not shown.
+fn further_keys(page: &mut Page, verdict: &RunVerdict) {
+    let all = every_cause(verdict);
+    for first in causes(verdict) {
+        let keys = all.iter().filter(|it| it.signature == first.signature).flat_map(|it| &it.keys);
+        let keys = BTreeSet::from_iter(keys.filter(|it| !first.keys.contains(*it)));
+        if keys.is_empty() {
+            continue;
+        }
+
+        let named = Vec::from_iter(keys.iter().take(KEYS_SHOWN).map(|it| it.as_str())).join(", ");
+        let more = if keys.len() > KEYS_SHOWN { " and others" } else { "" };
+        page.paragraph(0, &format!("Further keys with `{}`: {named}{more}.", first.signature));
         page.gap();
     }
 }

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use checker::budget::Budget;
-use checker::history::{History, Operation};
+use checker::history::{History, Operation, Point};
 use checker::model::{ModelKind, ModelSpec};
+use checker::value::Value;
 use checker::verdict::{Verdict, Violation};
 
 use super::buffered::{self, Rules};
@@ -22,6 +23,8 @@ use crate::words::plural;
 #[derive(Default)]
 pub struct OtherKeys {
     violations: Vec<Violation>,
+    /// The position of each key's violation in the whole history.
+    positions: BTreeMap<Option<Value>, u64>,
     undecided: u64,
     /// The operations that complete after the violation of their key.
     unexamined: u64,
@@ -57,7 +60,7 @@ impl Judged {
         let Some(Verdict::Violation(first)) = &self.verdict else { return Vec::new() };
         let others = self.other_keys.iter().flat_map(|it| &it.violations);
         let mut all = Vec::from_iter(others.chain([&**first]));
-        all.sort_by_key(|it| it.cut);
+        all.sort_by_key(|it| self.other_keys.as_ref()?.positions.get(&it.key));
         all
     }
 
@@ -88,13 +91,21 @@ fn is_one_object(model: Model, violation: &Violation) -> bool {
     violation.key.is_none() || model == Model::Standard(ModelKind::MultiRegister)
 }
 
-/// The positions at which these operations complete.
-fn completions(operations: &[Operation]) -> Vec<u64> {
-    operations.iter().filter_map(|it| Some(it.completed?.position)).collect()
+fn completions(operations: &[Operation]) -> Vec<Point> {
+    operations.iter().filter_map(|it| it.completed).collect()
 }
 
-fn count_after(violation: &Violation, completions: &[u64]) -> u64 {
-    completions.iter().filter(|it| **it > violation.cut.position).count() as u64
+impl OtherKeys {
+    /// Records where a key with these completions has its violation.
+    fn place(&mut self, Violation { key, cut, .. }: &Violation, completions: &[Point]) {
+        // The check of a single key may have renumbered the positions, but it keeps the lines.
+        let on_line = completions.iter().filter(|it| it.line == cut.line);
+        let nearest = on_line.min_by_key(|it| it.position.abs_diff(cut.position));
+        let position = nearest.unwrap_or(cut).position;
+
+        self.unexamined += completions.iter().filter(|it| it.position > position).count() as u64;
+        self.positions.insert(key.clone(), position);
+    }
 }
 
 fn check(
@@ -110,10 +121,10 @@ fn check(
         return None;
     };
 
-    let history = builder.finish();
+    let (history, mut found) = (builder.finish(), OtherKeys::default());
     if is_one_object(model, first) {
-        let unexamined = count_after(first, &completions(history.operations()));
-        return Some(OtherKeys { unexamined, ..OtherKeys::default() });
+        found.place(first, &completions(history.operations()));
+        return Some(found);
     }
 
     let claimed = request.claim.map(|claim| claim(&history)).unwrap_or_default();
@@ -121,18 +132,18 @@ fn check(
     drop(history);
     prepare(request, model, &mut operations, watch).ok()?;
 
-    let (rules, mut found) = (request.rules(model, budget), OtherKeys::default());
+    let rules = request.rules(model, budget);
     for key in by_key(operations, &claimed) {
         let completions = completions(&key.operations);
         if key.operations[0].key == first.key {
-            found.unexamined += count_after(first, &completions);
+            found.place(first, &completions);
             continue;
         }
 
         match check_key(key, &rules, request.is_of_run) {
             Some(Verdict::Valid(_)) => {}
             Some(Verdict::Violation(violation)) => {
-                found.unexamined += count_after(&violation, &completions);
+                found.place(&violation, &completions);
                 found.violations.push(*violation);
             }
             Some(Verdict::Unknown(_)) | None => found.undecided += 1,
