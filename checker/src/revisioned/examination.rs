@@ -157,7 +157,9 @@ impl Examination<'_> {
         // Unless the history has every write, an unrecorded request may explain a put or a refusal.
         let is_whole = scope.is_complete && scope.start == 1;
         let mut overwritten = Ok(Vec::new());
-        if leaks.is_some() && scope.is_complete && !is_whole {
+        let may_have_been_empty =
+            leaks.as_ref().is_some_and(|(it, _)| it.may_reach(scope.start, &scope.deadlines));
+        if may_have_been_empty && scope.is_complete && !is_whole {
             let doubt =
                 "a put of a refused transaction was observed, unless the store already held it";
             self.judgement.doubt.get_or_insert(doubt.to_owned());

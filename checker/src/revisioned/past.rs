@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use rustc_hash::FxHashMap;
 
-use super::order::{self, HighWater};
+use super::order::{self, Deadlines, HighWater};
 use super::request::{Call, Refusal, Request, Response, Step, Txn, Watch};
 use super::violation::last_line;
 use super::{Guarantee, Violation, log};
@@ -78,6 +78,16 @@ pub(super) struct Leaks {
     /// The lowest revision that a refused transaction may have created. The replica that refused it
     /// may lack that write, and then numbers all later writes differently.
     pub revision: i64,
+    /// The invocation of each write that was refused or is indeterminate.
+    writers: Vec<u64>,
+}
+
+impl Leaks {
+    /// Whether the store may have been empty, with leaks among the writes that led to revision `start`.
+    pub fn may_reach(&self, start: i64, deadlines: &Deadlines) -> bool {
+        let (deadline, _) = deadlines.of(start);
+        start - 1 <= self.writers.iter().filter(|invoked| **invoked < deadline).count() as i64
+    }
 }
 
 /// Checks that no operation observed a put whose only writer is a transaction that the store
@@ -130,8 +140,9 @@ pub(super) fn check_atomicity(
 
     // A store that applies one refused transaction may have applied an earlier one unobserved.
     let reached = HighWater::of_responses(calls);
-    let mut revision = i64::MAX;
+    let (mut revision, mut writers) = (i64::MAX, Vec::new());
     for call in calls.iter().filter(|it| it.success().is_none() && it.request.may_write()) {
+        writers.push(call.invoked);
         let oldest = compacted.before(call.invoked).map_or(0, |(revision, _)| revision);
         let next =
             reached.before(call.invoked).map_or(1, |(revision, _)| revision).saturating_add(1);
@@ -142,5 +153,5 @@ pub(super) fn check_atomicity(
             revision = revision.min(next);
         }
     }
-    Some(Leaks { violations: leaks.into_values().collect(), revision })
+    Some(Leaks { violations: leaks.into_values().collect(), revision, writers })
 }
