@@ -98,3 +98,12 @@ tests! {
     snapshot_matching: SnapshotMatching,
     read_safety: ReadSafety,
 }
+
+#[test]
+#[ignore = "second tier"]
+fn a_request_counts_as_repeated_after_its_first_index_is_forgotten() {
+    let last = (1 << 16) + 9;
+    let line = |at| format!("n1: t1 append {at}.1; apply {at}.1 req={}\n", at % (last - 1));
+    let script = Script::parse(String::from_iter((1..=last).map(line)).trim_end());
+    assert_eq!(mismatch(&script, Invariant::ExactlyOnce, "violation"), None);
+}

@@ -113,6 +113,7 @@ fn long_fork_finds_incomparable_reads() {
     let write = || {
         done("write", Value::list([step("w", "x", one())]), Value::list([step("w", "x", one())]))
     };
+    assert!(matches!(check(&[write(), read(one(), none())]), CheckOutcome::Holds(_)));
     assert!(matches!(check(&[write(), write(), read(one(), none())]), CheckOutcome::Unknown(_)));
 }
 
