@@ -15,6 +15,8 @@ pub struct Key {
     pub acknowledged: Vec<Access>,
     /// The last final read at each node. Until there is one, `None` has the last read at any node.
     pub reads: BTreeMap<Option<String>, Access>,
+    /// The first read of `write-verify` that returned a number which no client had tried to write.
+    pub unwritten: Option<Access>,
 }
 
 pub enum Anomaly<'a> {

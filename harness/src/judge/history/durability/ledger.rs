@@ -23,6 +23,8 @@ pub struct Ledger {
     /// The nodes that should serve final reads.
     pub nodes: BTreeSet<String>,
     pub repetitions: Repetitions,
+    /// The first unwritten value that may be how the client shows a missing key.
+    pub placeholder: Option<Value>,
 }
 
 /// The repeated final reads of `write-verify`, which reveal the deadline of a bare history.
@@ -87,6 +89,14 @@ impl Ledger {
             return;
         }
 
+        if event.kind == EventKind::Ok && !key.written.contains(&event.value) {
+            match &event.value {
+                Value::Null => {}
+                Value::Int(1..) => _ = key.unwritten.get_or_insert(operation.with(&event.value)),
+                other => _ = self.placeholder.get_or_insert(other.clone()),
+            }
+        }
+
         let Some(node) = operation.value.as_text() else { return };
         self.nodes.insert(node.to_owned());
         if event.kind != EventKind::Ok {
@@ -114,7 +124,7 @@ impl Ledger {
         Deadline { healed_ns: first_read_ns.filter(|_| within >= WAIT_MIN), within: Span(within) }
     }
 
-    /// Names the nodes that served no final read of some keys.
+    /// Names the nodes that served no final read of some keys, and the reads that were not judged.
     pub fn not_covered(&self) -> Vec<String> {
         let total = self.written().count();
         let unread = |node: &String| {
@@ -124,6 +134,9 @@ impl Ledger {
                 format!("{count} of {total} keys at {node}, which served no final read of them")
             })
         };
-        self.nodes.iter().filter_map(unread).collect()
+        let odd = |value: &Value| {
+            format!("reads of {:.40}, which was taken for a missing key", value.to_string())
+        };
+        self.nodes.iter().filter_map(unread).chain(self.placeholder.iter().map(odd)).collect()
     }
 }

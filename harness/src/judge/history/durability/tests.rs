@@ -163,3 +163,13 @@ fn a_history_on_further_keys_adds_its_findings_after_the_earlier_ones() {
         }
     }
 }
+
+#[test]
+fn a_value_that_nobody_wrote_counts_even_if_it_disappears() {
+    let judged = |reads| judged(Workload::WriteVerify, &[("k".to_owned(), reads)]);
+    assert_eq!(outcome(&judged("5 n1 7; 21 n1 1")[0]), "unwritten-value");
+
+    let zero = judged("5 n1 0; 21 n1 1");
+    assert_eq!(outcome(&zero[0]), "Valid");
+    assert!(zero[1].reason.contains("reads of 0"), "{zero:?}");
+}

@@ -1,5 +1,7 @@
 //! Turns the states of the keys into the check's verdict and findings.
 
+use std::collections::BTreeSet;
+
 use checker::value::Value;
 use protocol::NodeId;
 use results::evidence::Evidence;
@@ -58,6 +60,12 @@ pub fn of(ledger: &Ledger, Deadline { healed_ns, within }: Deadline) -> Check {
     }
 
     let all = found.iter().map(|(name, key, anomaly)| finding(name, key, anomaly, &totals));
+    // If the value is still there at the end, the key has a finding already.
+    let reported = BTreeSet::from_iter(found.iter().map(|(name, ..)| *name));
+    let others = ledger.by_key.iter().filter(|(name, _)| !reported.contains(name));
+    let all =
+        all.chain(others.filter_map(|(name, key)| Some(unwritten(name, key.unwritten.as_ref()?))));
+
     let examined = match unconfirmed.len() {
         // A list may lack further appends.
         0 if has_lists => Examined::EachKey { unexamined: 0 },
@@ -128,6 +136,16 @@ fn finding(name: &Value, key: &Key, anomaly: &Anomaly<'_>, totals: &Totals) -> F
     let mut finding = Finding::of_anomaly(DURABILITY, reason, evidence).with_headline(&headline);
     finding.nodes.extend(key.reads.keys().flatten().map(NodeId::new));
     finding
+}
+
+fn unwritten(name: &Value, read: &Access) -> Finding {
+    let mut evidence = Evidence::of_calls([read.cite_read(name, None)]);
+    evidence.anomaly = Some("unwritten-value".to_owned());
+
+    let headline =
+        format!("Unwritten value on {}: a read returned {}.", key_name(name), read.value);
+    let reason = "No client had tried to write that value to this key.".to_owned();
+    Finding::of_anomaly(DURABILITY, reason, evidence).with_headline(&headline)
 }
 
 /// What each node shows of a register, or of one element of a list.
