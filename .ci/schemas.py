@@ -20,6 +20,7 @@ OTHER_FORMATS = [
     # Overrides of a Compose file, and the table of Compose's keys.
     r".*/whitewater\.toml",
     r"harness/src/system/compose/keys\.toml",
+    r"bench/rebuilds\.toml",
     # Workload files.
     r"docs/examples/tickets/tickets\.toml",
     r"node/adapters/btcd/blocks\.toml",
