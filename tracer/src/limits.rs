@@ -44,7 +44,11 @@ pub(crate) const BUSY_WAIT_STEP_NS: u64 = 10_000;
 pub(crate) const BUSY_LOOP_CALLS: u64 = 400_000;
 /// Real time for which a thread may block in an unintercepted syscall.
 pub const SLICE_MAX: Duration = Duration::from_secs(20);
-/// Virtual cost of a clock read, so that busy-waits on the clock terminate.
+/// Timeouts of a keyed machine expire at multiples of this, which is Linux's default timer slack.
+pub const TICK_NS: u64 = 50_000;
+/// The same in a Go process, whose netpoller has this resolution.
+pub(crate) const GO_TICK_NS: u64 = 1_000_000;
+/// Virtual cost of a clock read in a machine without keys, so that busy-waits on the clock terminate.
 pub const CLOCK_READ_NS: u64 = 50;
 /// Clock reads between two intercepted syscalls after which a thread yields.
 pub const LOOKS_MAX: u64 = 1_000;
@@ -59,6 +63,8 @@ pub const TURN_CHANGES_MAX: u32 = 1_000_000;
 /// Delay of a thread that has exhausted its time slice: about the real cost of its syscalls, so that
 /// a busy loop of some virtual seconds ends in reasonable time.
 pub const TURN_NS: u64 = 10_000_000;
+/// Delay of a thread that keeps an interrupted run from ending.
+pub(crate) const ABANDONED_NS: u64 = 60_000_000_000;
 /// Initial interval at which a stalled goroutine checks whether Go's runtime wants it to yield.
 pub const GO_STALL_POLL_NS: u64 = 2_000_000;
 /// The maximum of that interval.

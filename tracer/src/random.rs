@@ -12,6 +12,11 @@ impl Random {
         Random(seed)
     }
 
+    /// A stream that depends only on the seed and the key.
+    pub(crate) fn keyed<const N: usize>(seed: u64, key: [u64; N]) -> Random {
+        Random(key.iter().fold(seed, |state, part| Random(Random(state).next() ^ part).next()))
+    }
+
     pub(crate) fn next(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(STEP);
         let mut mixed = self.0;

@@ -87,6 +87,8 @@ pub(crate) struct Table {
     watches: Vec<(SiteWatch, Vec<SiteId>)>,
     /// Whether a [`SiteWatch::New`] has ever been set.
     has_sampled: bool,
+    /// Whether a [`SiteWatch::Counted`] draws a name, which new sites do not shift, or an index.
+    pub(crate) draws_by_name: bool,
     holds: Vec<Hold>,
     /// The first hits of the census, with their hosts.
     counted: Vec<(usize, SiteId)>,
@@ -119,11 +121,11 @@ fn may_be_drawn(image: &Image, site: &Site) -> bool {
     image.go.is_none() || site.points.iter().all(|it| it.is_preemptible)
 }
 
-/// Hashes the name, so that the sample does not depend on which other sites were requested.
-fn is_sampled(site: &Site, seed: u64, one_in: u32) -> bool {
+/// Hashes the name, so that a draw does not depend on which other sites there are.
+fn draw_for(site: &Site, seed: u64) -> Random {
     let mut hasher = FxHasher::default();
     site.name.hash(&mut hasher);
-    Random::new(seed ^ hasher.finish()).below(one_in.max(1) as usize) == 0
+    Random::new(seed ^ hasher.finish())
 }
 
 impl Table {
@@ -255,6 +257,10 @@ impl Table {
                 if synchronises && !sites.iter().all(is_entry) {
                     sites.retain(|site| !is_entry(site));
                 }
+                if self.draws_by_name {
+                    let rank = |site: &SiteId| draw_for(self.site(*site), seed).next();
+                    return Vec::from_iter(sites.into_iter().min_by_key(rank));
+                }
                 let drawn = Random::new(seed).below(sites.len().max(1));
                 Vec::from_iter(sites.get(drawn).copied())
             }
@@ -290,7 +296,9 @@ impl Table {
                 let is_watched = sites.contains(&(image, at));
                 let selects = match *watch {
                     SiteWatch::Named(_, only) => is_watched && only.is_none_or(|it| it == host),
-                    SiteWatch::New { seed, one_in } => is_new && is_sampled(site, seed, one_in),
+                    SiteWatch::New { seed, one_in } => {
+                        is_new && draw_for(site, seed).below(one_in.max(1) as usize) == 0
+                    }
                     SiteWatch::Counted { .. } => is_watched,
                 };
                 if selects && !watches.iter().any(|(other, _)| other == watch) {

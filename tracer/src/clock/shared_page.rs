@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use nix::sys::mman::{MapFlags, ProtFlags, mmap, munmap};
 
+use crate::clock::readings::{MONOTONIC_STEP_NS, REAL_STEP_NS, Readings};
 use crate::launch::root;
 use crate::limits::{CLOCK_READ_NS, LOOKS_MAX};
 
@@ -31,6 +32,14 @@ struct Layout {
     step: AtomicU64,
     /// The reading at which the vDSO stubs call `sched_yield`.
     yield_at: AtomicU64,
+    /// What a read of `monotonic`, and of CLOCK_REALTIME, adds to `real`.
+    real_steps: [AtomicU64; 2],
+    /// The distance from `monotonic` to `yield_at` after a syscall.
+    reads_ns: AtomicU64,
+    /// The least value of a counter of Go's draws, and the salt of the draws.
+    go_draws: [AtomicU64; 2],
+    /// The reads and writes of 8 bytes that have bypassed the tracer.
+    notifications: AtomicU64,
     /// Syscalls that may still bypass the tracer: see [`crate::patching`].
     budget: AtomicI64,
     /// The used length of `wakes`.
@@ -47,11 +56,12 @@ struct Wake {
 
 /// The capacity of the wakeup queue. When the queue is full, `FUTEX_WAKE` traps.
 pub(crate) const WAKES_MAX: usize = 64;
-/// Virtual time that clock reads may consume before a thread yields.
-pub(crate) const READS_NS: u64 = LOOKS_MAX * CLOCK_READ_NS;
 /// Addresses of the fields in a tracee.
 pub(crate) const MONOTONIC: u64 = ADDRESS + std::mem::offset_of!(Layout, monotonic) as u64;
 pub(crate) const YIELD_AT: u64 = ADDRESS + std::mem::offset_of!(Layout, yield_at) as u64;
+pub(crate) const READS_NS: u64 = ADDRESS + std::mem::offset_of!(Layout, reads_ns) as u64;
+pub(crate) const GO_DRAWS: u64 = ADDRESS + std::mem::offset_of!(Layout, go_draws) as u64;
+pub(crate) const NOTIFICATIONS: u64 = ADDRESS + std::mem::offset_of!(Layout, notifications) as u64;
 pub(crate) const BUDGET: u64 = ADDRESS + std::mem::offset_of!(Layout, budget) as u64;
 pub(crate) const WOKEN: u64 = ADDRESS + std::mem::offset_of!(Layout, woken) as u64;
 pub(crate) const WAKES: u64 = ADDRESS + std::mem::offset_of!(Layout, wakes) as u64;
@@ -79,25 +89,54 @@ impl SharedPage {
         let access = ProtFlags::PROT_READ | ProtFlags::PROT_WRITE;
         // SAFETY: a new mapping at an address that the kernel chooses.
         let page = unsafe { mmap(None, BYTES, access, MapFlags::MAP_SHARED, &file, 0) }?;
-        let layout: NonNull<Layout> = page.cast();
-        // SAFETY: the page is large enough, aligned and zeroed, and stays mapped until drop.
-        unsafe { layout.as_ref() }.step.store(CLOCK_READ_NS, Ordering::Relaxed);
-        Ok(SharedPage {
-            path: CString::new(seen.as_os_str().as_bytes())?,
-            layout,
-            reading: 0,
-            budget: 0,
-        })
+        let path = CString::new(seen.as_os_str().as_bytes())?;
+        let page = SharedPage { path, layout: page.cast(), reading: 0, budget: 0 };
+        page.set_steps(CLOCK_READ_NS, [0, 0]);
+        Ok(page)
+    }
+
+    fn set_steps(&self, step: u64, real_steps: [u64; 2]) {
+        self.layout().step.store(step, Ordering::Relaxed);
+        self.layout().reads_ns.store(LOOKS_MAX * step, Ordering::Relaxed);
+        for (field, step) in self.layout().real_steps.iter().zip(real_steps) {
+            field.store(step, Ordering::Relaxed);
+        }
+    }
+
+    /// Makes the stubs produce [`Readings`]. Runtimes read the monotonic clock at many allocations,
+    /// so such a read leaves the wall clock alone.
+    pub(crate) fn use_readings(&self) {
+        let step = MONOTONIC_STEP_NS;
+        self.set_steps(step, [step.wrapping_neg(), REAL_STEP_NS - step]);
+    }
+
+    /// Copies the progress of the stubs to `readings`.
+    pub(crate) fn update(&self, readings: &mut Readings) {
+        readings.monotonic = self.layout().monotonic.load(Ordering::Relaxed);
+        readings.real = readings.monotonic.wrapping_add(self.layout().real.load(Ordering::Relaxed));
+    }
+
+    /// Keys the draws of Go processes by a salt, and by slots of about 1 ms.
+    pub(crate) fn key_go_draws(&self, salt: u64, now: u64) {
+        let [least, salted] = &self.layout().go_draws;
+        least.store(now >> 20 << 28, Ordering::Relaxed);
+        salted.store(salt, Ordering::Relaxed);
+    }
+
+    pub(crate) fn take_notifications(&self) -> u64 {
+        self.layout().notifications.swap(0, Ordering::Relaxed)
     }
 
     fn layout(&self) -> &Layout {
-        // SAFETY: as in `new`. Tracees also write to the page, hence the atomics.
+        // SAFETY: the page is large enough, aligned and initialised, and stays mapped until drop.
+        // Tracees also write to it, hence the atomics.
         unsafe { self.layout.as_ref() }
     }
 
     pub(crate) fn set_time(&mut self, monotonic: u64, real: u64) {
         self.layout().monotonic.store(monotonic, Ordering::Relaxed);
-        self.layout().yield_at.store(monotonic + READS_NS, Ordering::Relaxed);
+        let reads_ns = self.layout().reads_ns.load(Ordering::Relaxed);
+        self.layout().yield_at.store(monotonic + reads_ns, Ordering::Relaxed);
         self.layout().real.store(real.wrapping_sub(monotonic), Ordering::Relaxed);
         self.reading = monotonic;
     }

@@ -18,10 +18,13 @@ use crate::fs::mappings::Mapping;
 use crate::fs::watch::CrashPoint;
 use crate::kernel::digest::hash;
 use crate::kernel::state::Kernel;
+use crate::patching::go_draws::{self, Loaded};
 use crate::patching::rdrand;
 use crate::process::program::{Exit, Output, ProcessId};
 use crate::process::table::{Process, ProcessIndex, executable_name};
+use crate::scheduler::keys::Subject;
 use crate::scheduler::thread::Thread;
+use crate::symbols::Runtime;
 use crate::tracee;
 use crate::tracee::{CloneKind, Stop, Until};
 
@@ -135,8 +138,11 @@ impl Kernel {
         tracee::resume(process, Until::SyscallExit, 0)?;
         while tracee::wait(process)?.is_none() {}
 
+        let mut loaded = Loaded::default();
         while word(cursor) != 0 {
             match word(cursor) {
+                libc::AT_PHDR => loaded.headers = word(cursor + 8),
+                libc::AT_ENTRY => loaded.entry_point = word(cursor + 8),
                 libc::AT_SYSINFO_EHDR
                     if !self.patcher.install(index, process, word(cursor + 8))? =>
                 {
@@ -169,9 +175,29 @@ impl Kernel {
             crate::users::switch(process, PAGE + call, ids)?;
         }
 
+        if self.scheduler.is_keyed() {
+            let is_go = self.key_go_draws(thread, loaded)?;
+            self.scheduler.keys.iter_mut().for_each(|keys| keys.exec(index, is_go));
+        }
         self.patch_executable(thread);
         self.breakpoints.on_exec(&self.scheduler[thread]);
         Ok(())
+    }
+
+    /// Returns whether the new image is a Go program whose draws are keyed now.
+    fn key_go_draws(&mut self, at: usize, loaded: Loaded) -> Result<bool, TraceError> {
+        let Thread { id, process, host, .. } = self.scheduler[at];
+        let is_keyed = match go_draws::runtime_of(id).as_deref() {
+            None | Some(Runtime::NotGo) => return Ok(false),
+            Some(Runtime::Go(draws)) if self.patcher.has_pages(process) => {
+                go_draws::install(id, draws, loaded, self.random_of(at).next())?
+            }
+            Some(_) => false,
+        };
+        if !is_keyed {
+            self.unkeyed_programs.insert((host, self.processes[process].name.clone()));
+        }
+        Ok(is_keyed)
     }
 
     /// Unblocks the `vfork` parent of this process, if any.
@@ -203,7 +229,8 @@ impl Kernel {
             }
         }
         self.kill_processes(program);
-        let lost = self.programs[program].lose_power();
+        let keyed = self.scheduler.draw(self.programs[program].host, Subject::PowerLoss);
+        let lost = self.programs[program].lose_power(keyed);
         lost.map_err(|error| TraceError::own("roll back unsynced writes", &error))
     }
 

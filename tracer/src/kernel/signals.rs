@@ -131,7 +131,7 @@ impl Kernel {
 
     /// The result of an interrupted syscall, by signal(7). Writes back the remaining time.
     fn interrupted_result(&mut self, at: usize, r: &Registers, deadline: Option<Nanos>) -> i64 {
-        let (clock, now) = (self.host(at).clock, self.scheduler.now());
+        let (clock, now) = (self.host(at).clock, self.now_of(at));
         let thread = &mut self.scheduler[at];
         let transferred = thread.end_syscall();
 

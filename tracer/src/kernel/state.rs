@@ -1,8 +1,9 @@
 //! The subsystems of a machine, and the ptrace operations that involve several of them.
 
+mod clocks;
 mod debugger;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
@@ -10,9 +11,10 @@ use nix::libc;
 use nix::unistd::Pid;
 
 use crate::arch::registers::{Registers, SyscallAbi as _, below_stack};
-use crate::arch::vdso_stubs;
+use crate::arch::{trampoline, vdso_stubs};
 use crate::breakpoints::text::Breakpoints;
 use crate::clock::host::{ClockKind, HostClock};
+use crate::clock::readings::Readings;
 use crate::clock::shared_page::SharedPage;
 use crate::clock::timers::Timer;
 use crate::error::TraceError;
@@ -46,6 +48,7 @@ pub(crate) struct HostState {
     pub(crate) address: IpAddr,
     pub(crate) name: String,
     pub(crate) clock: HostClock,
+    readings: Readings,
 }
 
 type Observer = fn(&mut Kernel, usize) -> Result<bool, TraceError>;
@@ -85,6 +88,8 @@ pub(crate) struct Kernel {
     pub(crate) caveats: Vec<Caveat>,
     /// The first caveat about a busy loop.
     pub(crate) busy_loop: Option<Caveat>,
+    /// The Go programs whose draws could not be keyed, with their hosts.
+    pub(crate) unkeyed_programs: BTreeSet<(usize, String)>,
     /// The host under a debugger, and its syscall log.
     pub(crate) inspected: Option<(usize, SyscallLog)>,
     pub(crate) stub: Option<Stub>,
@@ -106,8 +111,12 @@ impl Kernel {
         observe: Observer,
     ) -> std::io::Result<Kernel> {
         let network = Network::new(folder, hosts.iter().map(|host| host.address).collect())?;
-        let state =
-            |Host { name, address }: Host| HostState { address, name, clock: HostClock::default() };
+        let state = |Host { name, address }: Host| HostState {
+            address,
+            name,
+            clock: HostClock::default(),
+            readings: Readings::default(),
+        };
         let page = SharedPage::new(folder)?;
 
         Ok(Kernel {
@@ -137,6 +146,7 @@ impl Kernel {
             observe,
             caveats: Vec::new(),
             busy_loop: None,
+            unkeyed_programs: BTreeSet::new(),
             is_page_ahead: false,
             inspected: None,
             stub: None,
@@ -270,7 +280,11 @@ impl Kernel {
         }
 
         let is_step = thread.is_stepping && stop == Stop::Signal(libc::SIGTRAP);
-        self.account_patched_calls(at);
+        // Inside a trampoline, the counters and the queue of wakeups may be half updated.
+        let is_anywhere = is_step || stop == Stop::Interrupt;
+        if !(is_anywhere && trampoline::contains(thread.registers()?.ip())) {
+            self.account_patched_calls(at);
+        }
         if stop == Stop::Seccomp && self.record_mapping(at)? {
             return Ok(Stop::Mapping);
         }
@@ -306,23 +320,6 @@ impl Kernel {
         }
         let is_modelled = self.programs[self.process(at).program].traces_mappings;
         Ok(protection & libc::PROT_EXEC == 0 && !(is_modelled && flags & libc::MAP_SHARED != 0))
-    }
-
-    /// Publishes the host's clocks and the syscall budget in the shared page.
-    pub(crate) fn prepare_resume(&mut self, at: usize) {
-        if std::mem::replace(&mut self.is_page_ahead, true) {
-            return;
-        }
-        let clock = self.host(at).clock;
-        let [monotonic, real] = [ClockKind::Monotonic, ClockKind::Real]
-            .map(|kind| clock.read(kind, self.scheduler.now()));
-        self.page.set_time(monotonic, real);
-        if self.patcher.has_trampolines(self.scheduler[at].process) {
-            // On a drifting clock, each stop rounds the cost of clock reads. Bypassing a stop would
-            // change the rounding, so the budget is 0.
-            let drifts = clock.drifts(self.scheduler.now());
-            self.page.allow(if drifts { 0 } else { self.scheduler.budget(at) });
-        }
     }
 
     pub(crate) fn stuck(&self, at: usize, state: String) -> TraceError {
@@ -391,21 +388,6 @@ impl Kernel {
         }
     }
 
-    /// Advances virtual time by the cost of the thread's vDSO clock reads.
-    pub(crate) fn account_clock_reads(&mut self, at: usize) {
-        self.is_page_ahead = false;
-        let passed = self.page.take_elapsed();
-        if passed > 0 {
-            let clock = self.host(at).clock;
-            let reading = clock.read(ClockKind::Monotonic, self.scheduler.now()) + passed;
-            self.scheduler.advance_to(clock.after(self.scheduler.now(), passed));
-            // Rounding must not make the clock go backwards.
-            while clock.read(ClockKind::Monotonic, self.scheduler.now()) < reading {
-                self.scheduler.advance_to(self.scheduler.now() + 1);
-            }
-        }
-    }
-
     /// Records a caveat about a thread's program, once per host.
     pub(crate) fn caveat(&mut self, at: usize, what: String, may_diverge: bool) {
         let (program, host) = (self.process(at).name.clone(), self.host(at).name.clone());
@@ -426,10 +408,12 @@ impl Kernel {
         if made == 0 {
             return;
         }
-        for (address, count) in self.page.take_wakes() {
+        let wakes = self.page.take_wakes();
+        let wakeups = wakes.len() as u64 + self.page.take_notifications();
+        for (address, count) in wakes {
             self.scheduler.futex_wake_private(at, address, count);
         }
-        self.scheduler.spend_budget(at, made);
+        self.scheduler.spend_budget(at, made, wakeups);
         self.patched_calls += made;
     }
 }

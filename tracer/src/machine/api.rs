@@ -90,6 +90,19 @@ impl Machine {
         }
     }
 
+    /// Keys each draw by its host, time and subject, and makes clock reads and logs free. A program
+    /// then keeps its schedule if it logs, allocates or measures more. This changes the schedule of
+    /// a seed. Call it before starting any program.
+    pub fn key_draws(&mut self) {
+        self.kernel.key_draws(self.seed);
+    }
+
+    /// The hosts and names of the Go programs whose runtime was not recognised. Its own draws are
+    /// not keyed, so almost any change of such a program changes the run.
+    pub fn unkeyed_programs(&self) -> impl Iterator<Item = (usize, &str)> {
+        self.kernel.unkeyed_programs.iter().map(|(host, name)| (*host, name.as_str()))
+    }
+
     /// Sets CLOCK_REALTIME at virtual time 0. Call this before starting any program.
     pub fn begin_at(&mut self, unix_ns: u64) {
         for host in &mut self.kernel.hosts {
@@ -197,8 +210,9 @@ impl Machine {
             self.kernel.outside.layouts.insert(id, layout);
         }
 
-        // Seeded by host and process count, independently of other hosts.
-        let starts = self.kernel.processes.on_host(host).count() as u64;
+        // Seeded by the host and its earlier starts, independently of other hosts.
+        let is_start = |it: &&Process| it.parent.is_none() || !self.kernel.scheduler.is_keyed();
+        let starts = self.kernel.processes.on_host(host).filter(is_start).count() as u64;
         let random =
             Random::new(self.seed ^ ((host as u64 + 1) << 32 | starts).wrapping_mul(0x9e37_79b9));
         self.kernel.programs.push(Instance::new(
@@ -478,6 +492,18 @@ impl Machine {
         until: Nanos,
         ran: &mut dyn FnMut(Nanos, Nanos, &[bool]),
     ) -> Result<Vec<Output>, TraceError> {
+        self.run_unless(until, ran, &|| false)
+    }
+
+    /// Like [`Machine::run_by_host`]. While `is_overdue` holds, each running thread is descheduled
+    /// for long, so that the call returns even beside a busy one. The run then does not repeat.
+    #[doc(hidden)]
+    pub fn run_unless(
+        &mut self,
+        until: Nanos,
+        ran: &mut dyn FnMut(Nanos, Nanos, &[bool]),
+        is_overdue: &dyn Fn() -> bool,
+    ) -> Result<Vec<Output>, TraceError> {
         let _guard = block_spawns();
         let mut has_run = vec![false; self.kernel.hosts.len()];
         self.kernel.scheduler.is_quiescent = false;
@@ -495,7 +521,7 @@ impl Machine {
             let mut is_busy = false;
             while let Some(at) = self.kernel.scheduler.next_thread() {
                 has_run[self.kernel.scheduler[at].host] = true;
-                match run_thread(&mut self.kernel, at) {
+                match run_thread(&mut self.kernel, at, is_overdue) {
                     Err(error) if error.is_tracee_gone() => {
                         self.kernel.account_clock_reads(at);
                         self.kernel.on_thread_exit(at, libc::SIGKILL)?;
@@ -539,6 +565,7 @@ impl Machine {
                 || self.kernel.breakpoints.table.hit.is_some()
                 || !self.kernel.outputs.is_empty()
                 || self.kernel.scheduler.now() >= until
+                || is_overdue()
             {
                 return Ok(std::mem::take(&mut self.kernel.outputs));
             }
@@ -552,7 +579,10 @@ impl Machine {
                 self.kernel.network.next_deadline(),
                 timers::next_deadline(&self.kernel),
             ];
-            match deadlines.into_iter().flatten().min().filter(|at| *at < until) {
+            let next = deadlines.into_iter().flatten().min();
+            let tick =
+                next.and_then(|it| it.checked_next_multiple_of(self.kernel.scheduler.tick()));
+            match tick.filter(|at| *at < until) {
                 Some(at) => self.kernel.scheduler.idle_until(at),
                 None => {
                     self.kernel.scheduler.is_quiescent = deadlines.iter().all(Option::is_none);

@@ -16,16 +16,21 @@ use crate::error::TraceError;
 use crate::kernel::digest::hash;
 use crate::kernel::state::Kernel;
 use crate::limits;
+use crate::scheduler::keys::Role;
 use crate::scheduler::spin::{Loop, LoopFinder, control_flow, first_instruction};
 use crate::scheduler::thread::{Condition, Thread};
 use crate::strace::log::SyscallLog;
 use crate::syscalls::dispatch::{handle_syscall, is_preemption_point};
 use crate::syscalls::time::emulate_rdtsc;
-use crate::syscalls::{idle, sync};
+use crate::syscalls::{idle, role, sync};
 use crate::tracee::{self, CloneKind, Stop, Until, Visit};
 
-/// Runs a thread until it blocks, is preempted or exits.
-pub(crate) fn run_thread(kernel: &mut Kernel, at: usize) -> Result<(), TraceError> {
+/// Runs a thread until it blocks, is preempted or exits, or until the caller is out of patience.
+pub(crate) fn run_thread(
+    kernel: &mut Kernel,
+    at: usize,
+    is_overdue: &dyn Fn() -> bool,
+) -> Result<(), TraceError> {
     if kernel.scheduler[at].at_syscall_entry {
         kernel.log(at, |log, id, _| log.adopt(id));
     }
@@ -51,11 +56,30 @@ pub(crate) fn run_thread(kernel: &mut Kernel, at: usize) -> Result<(), TraceErro
     while !kernel.pause() {
         let signal = std::mem::take(&mut kernel.scheduler[at].signal);
         let stop = kernel.run_to_stop(at, signal)?;
-        if !handle_stop(kernel, at, stop)? {
+        if is_overdue() && abandons(kernel, at, stop)? || !handle_stop(kernel, at, stop)? {
             break;
         }
     }
     Ok(())
+}
+
+/// Deschedules a thread for long, so that the caller can end the run. Returns false if that is not
+/// safe at this stop.
+fn abandons(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, TraceError> {
+    let thread = &mut kernel.scheduler[at];
+    match stop {
+        Stop::Seccomp if !thread.has_interrupt => {
+            thread.end_syscall();
+            thread.at_syscall_entry = true;
+        }
+        Stop::Interrupt if !trampoline::contains(thread.registers()?.ip()) => {}
+        _ => return Ok(false),
+    }
+
+    kernel.caveat(at, "was preempted by real time, because the run was interrupted".into(), true);
+    kernel.account_clock_reads(at);
+    kernel.scheduler.deschedule(at, limits::ABANDONED_NS);
+    Ok(true)
 }
 
 /// Handles a ptrace stop. Returns whether the thread keeps running.
@@ -79,6 +103,8 @@ fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, Trace
                 }
             }
 
+            let role = kernel.scheduler.is_keyed().then(|| role::role_of(kernel, at, &r));
+            kernel.scheduler[at].role = role;
             kernel.log(at, SyscallLog::on_syscall);
             if kernel.pause() {
                 return Ok(false);
@@ -86,7 +112,7 @@ fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, Trace
             if delays_busy_thread(kernel, at, &r) {
                 return Ok(false);
             }
-            let is_exempt = !is_preemption_point(&r)
+            let is_exempt = (role == Some(Role::Aside) || !is_preemption_point(&r))
                 && kernel.scheduler.exempts_call(r.number() == libc::SYS_close);
             Ok((is_exempt || !kernel.scheduler.preempts(at)) && handle_syscall(kernel, at)?)
         }
@@ -163,6 +189,7 @@ fn delays_busy_thread(kernel: &mut Kernel, at: usize, r: &Registers) -> bool {
         _ => None,
     };
     let delay = kernel.scheduler[at].waiting.repeat(call);
+    let delay = delay.max(role::loop_delay(kernel, at, r)).max(role::lead_delay(kernel, at, r));
     delay.inspect(|it| kernel.scheduler.deschedule(at, *it)).is_some()
 }
 

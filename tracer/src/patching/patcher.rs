@@ -117,6 +117,10 @@ impl Patcher {
         if !is_patchable(r) || self.processes.get(&thread.process) != Some(&Patches::Active) {
             return;
         }
+        // A trampoline would count a write to a log.
+        if thread.role.is_some() && matches!(r.arg(0), 1 | 2) {
+            return;
+        }
         // Datagrams must be intercepted. Anonymous inodes such as eventfd have no file type.
         let is_plain = match kind {
             SFlag::S_IFSOCK => socket_type(descriptor) == Ok(SocketType::STREAM),

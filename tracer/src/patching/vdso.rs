@@ -27,6 +27,12 @@ pub(crate) struct Injector {
 }
 
 impl Injector {
+    /// For a process in which the stubs are mapped.
+    pub(crate) fn with_stubs(process: Pid) -> Injector {
+        let call = find_syscall(code()).expect("the stubs call sched_yield");
+        Injector { process, instruction: PAGE + call }
+    }
+
     fn call(&self, number: i64, arguments: [u64; 6]) -> Result<i64, TraceError> {
         inject_syscall(self.process, self.instruction, number, arguments)
     }
@@ -89,7 +95,7 @@ pub(crate) fn replace(
         }
     }
     // The vDSO's own `syscall` instruction may have been overwritten.
-    Ok(find_syscall(code()).map(|call| Injector { process, instruction: PAGE + call }))
+    Ok(Some(Injector::with_stubs(process)))
 }
 
 /// Executes a syscall in the tracee, and restores its registers.

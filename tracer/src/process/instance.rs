@@ -4,8 +4,10 @@ use std::io::Read as _;
 use std::path::PathBuf;
 
 use nix::sys::signal::{Signal, kill};
+use nix::sys::stat::fstat;
 use nix::unistd::Pid;
 
+use crate::fs::directory::Inode;
 use crate::fs::disk::Disk;
 use crate::fs::loss::PowerLoss;
 use crate::network::udp::UdpInjector;
@@ -22,6 +24,8 @@ pub(crate) struct Instance {
     /// File operations left until the injected crash.
     crash_countdown: Option<u64>,
     stdout: Option<std::io::PipeReader>,
+    /// The pipe behind `stdout`. The caller acts on its content, so it is no log.
+    pub(crate) stdout_inode: Option<Inode>,
     /// Output not yet returned to the caller.
     unread: Vec<u8>,
     /// Present if a kill simulates power loss.
@@ -55,6 +59,10 @@ impl Instance {
             udp_injector,
             has_exited,
             crash_countdown,
+            stdout_inode: stdout
+                .as_ref()
+                .and_then(|it| fstat(it).ok())
+                .map(|it| (it.st_dev, it.st_ino)),
             stdout,
             unread,
             disk,
@@ -91,9 +99,9 @@ impl Instance {
         tracee::reap(self.init);
     }
 
-    pub(crate) fn lose_power(&mut self) -> std::io::Result<()> {
-        self.power_loss =
-            self.disk.take().map(|mut it| it.roll_back(&mut self.random)).transpose()?;
+    pub(crate) fn lose_power(&mut self, mut keyed: Option<Random>) -> std::io::Result<()> {
+        let random = keyed.as_mut().unwrap_or(&mut self.random);
+        self.power_loss = self.disk.take().map(|mut it| it.roll_back(random)).transpose()?;
         Ok(())
     }
 

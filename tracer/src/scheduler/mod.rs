@@ -1,5 +1,7 @@
 //! The deterministic scheduler: threads, virtual time, and the choice of the next thread.
 
+pub(crate) mod keys;
+pub(crate) mod looping;
 pub(crate) mod policy;
 pub(crate) mod spin;
 pub(crate) mod thread;

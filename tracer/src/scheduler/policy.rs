@@ -10,6 +10,8 @@ use crate::time::Nanos;
 const CALLS: usize = 150_000;
 /// PCT change points per run.
 const CHANGES: usize = 3;
+/// A keyed thread keeps a low priority only until it blocks, so it needs more change points.
+const CHANGE_ONE_IN: usize = 4_096;
 const PREEMPT_ONE_IN: usize = 32;
 /// One syscall in this many is delayed. The seed picks one of the values.
 const DELAY_ONE_IN: [usize; 2] = [64, 512];
@@ -21,7 +23,7 @@ const DELAY_NS_MAX: [u64; 2] = [10_000_000, 100_000_000];
 const LOOKAHEAD_MAX: usize = 32;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-enum Strategy {
+pub(super) enum Strategy {
     /// No preemption; the next thread is chosen uniformly.
     #[default]
     RunUntilBlocked,
@@ -33,6 +35,45 @@ enum Strategy {
     /// Runs the thread with the highest priority. At each of these syscall counts, the running
     /// thread drops to the lowest priority.
     Pct(Vec<u64>),
+    /// PCT with keyed draws: priorities belong to the reasons for wakeups, and each syscall may be a
+    /// change point.
+    Priorities,
+}
+
+impl Strategy {
+    /// The inverse rate of random preemptions and delays.
+    fn one_in(&self) -> Option<usize> {
+        match self {
+            Strategy::RunUntilBlocked | Strategy::Pct(_) => None,
+            Strategy::Priorities => Some(CHANGE_ONE_IN),
+            Strategy::RandomPreemption => Some(PREEMPT_ONE_IN),
+            Strategy::Delay(one_in, _) => Some(*one_in),
+        }
+    }
+
+    /// Draws the decision at a preemption point.
+    pub(super) fn decide(&self, random: &mut Random) -> Decision {
+        if self.one_in().is_none_or(|it| random.below(it) != 0) {
+            return Decision::Continue;
+        }
+        let Strategy::Delay(_, longest) = self else { return Decision::Preempt };
+
+        // Approximately log-uniform.
+        let doublings = (longest / DELAY_NS_MIN).ilog2() as usize + 1;
+        let from = DELAY_NS_MIN << random.below(doublings);
+        Decision::Delay(from + random.below(from as usize) as u64)
+    }
+
+    /// A lower bound on the number of times that [`Strategy::decide`] will let a thread continue.
+    pub(super) fn quiet_calls(&self, random: &Random) -> u64 {
+        let (Some(one_in), mut random) = (self.one_in(), random.clone()) else { return u64::MAX };
+        (0..LOOKAHEAD_MAX).take_while(|_| random.below(one_in) != 0).count() as u64
+    }
+
+    /// Consumes the draws of some of those.
+    pub(super) fn skip(&self, random: &mut Random, calls: u64) {
+        random.skip(self.one_in().map_or(0, |_| calls));
+    }
 }
 
 /// The decision at a preemption point.
@@ -47,7 +88,8 @@ pub(crate) enum Decision {
 
 #[derive(Default)]
 pub(crate) struct Policy {
-    rule: Strategy,
+    pub(super) rule: Strategy,
+    /// The stream that all threads of a machine without keys share.
     random: Random,
     /// The lowest priority assigned so far.
     lowest: u64,
@@ -92,44 +134,20 @@ impl Policy {
 
     /// Decides at the preemption point of the `call`-th syscall. May lower `priority`.
     pub(crate) fn before_call(&mut self, call: u64, priority: &mut u64) -> Decision {
-        let preempts = match &self.rule {
-            Strategy::RunUntilBlocked => false,
-            Strategy::RandomPreemption => self.random.below(PREEMPT_ONE_IN) == 0,
-            Strategy::Delay(one_in, longest) => {
-                if self.random.below(*one_in) != 0 {
-                    return Decision::Continue;
-                }
-                // Approximately log-uniform.
-                let doublings = (longest / DELAY_NS_MIN).ilog2() as usize + 1;
-                let from = DELAY_NS_MIN << self.random.below(doublings);
-                return Decision::Delay(from + self.random.below(from as usize) as u64);
-            }
-            Strategy::Pct(changes) => {
-                let falls = changes.contains(&call);
-                if falls {
-                    self.lowest -= 1;
-                    *priority = self.lowest;
-                }
-                falls
-            }
-        };
-        if preempts { Decision::Preempt } else { Decision::Continue }
+        if matches!(&self.rule, Strategy::Pct(changes) if changes.contains(&call)) {
+            self.lowest -= 1;
+            *priority = self.lowest;
+            return Decision::Preempt;
+        }
+        self.rule.decide(&mut self.random)
     }
 
     /// A lower bound on the number of syscalls, starting at `call`, that [`Policy::before_call`]
     /// will let through without a preemption or delay.
     pub(crate) fn calls_until_preemption(&self, call: u64) -> u64 {
-        let one_in = match &self.rule {
-            Strategy::RunUntilBlocked => return u64::MAX,
-            Strategy::Pct(changes) => {
-                let changes = changes.iter().filter(|change| **change >= call);
-                return changes.min().map_or(u64::MAX, |change| change - call);
-            }
-            Strategy::RandomPreemption => PREEMPT_ONE_IN,
-            Strategy::Delay(one_in, _) => *one_in,
-        };
-        let mut random = self.random.clone();
-        (0..LOOKAHEAD_MAX).take_while(|_| random.below(one_in) != 0).count() as u64
+        let Strategy::Pct(changes) = &self.rule else { return self.rule.quiet_calls(&self.random) };
+        let changes = changes.iter().filter(|change| **change >= call);
+        changes.min().map_or(u64::MAX, |change| change - call)
     }
 
     /// Keeps the strategy, and draws its further decisions from this seed.
@@ -139,9 +157,7 @@ impl Policy {
 
     /// Consumes the random draws of syscalls that bypassed the tracer.
     pub(crate) fn skip(&mut self, calls: u64) {
-        if let Strategy::RandomPreemption | Strategy::Delay(..) = self.rule {
-            self.random.skip(calls);
-        }
+        self.rule.skip(&mut self.random, calls);
     }
 
     /// Picks among runnable threads, given by priority. `current` ran last and was not preempted.

@@ -1,12 +1,15 @@
 //! Threads, virtual time, and the choice of the next thread.
 
+mod keyed;
+
 use nix::unistd::Pid;
 
 use crate::limits;
 use crate::process::table::ProcessIndex;
+use crate::scheduler::keys::Keys;
 use crate::scheduler::policy::{Decision, Policy};
 use crate::scheduler::spin::SpinState;
-use crate::scheduler::thread::{Condition, State, Thread, Wait};
+use crate::scheduler::thread::{Condition, Pause, State, Thread, Wait};
 use crate::time::{Nanos, SECOND};
 
 /// The scheduler is indexed by thread. An index is valid until [`Scheduler::remove_exited`].
@@ -15,6 +18,8 @@ pub(crate) struct Scheduler {
     pub(super) now: Nanos,
     pub(super) threads: Vec<Thread>,
     policy: Policy,
+    /// See [`crate::Machine::key_draws`].
+    pub(crate) keys: Option<Keys>,
     /// Buffers for the runnable threads and their priorities.
     ready: (Vec<usize>, Vec<u64>),
     /// Whether each host is paused.
@@ -52,6 +57,7 @@ impl Scheduler {
 
     pub(crate) fn reseed(&mut self, seed: u64) {
         self.policy.reseed(seed);
+        self.keys.iter_mut().for_each(|keys| keys.seed = seed);
     }
 
     pub(crate) fn limit_delays(&mut self, most: Nanos) {
@@ -87,7 +93,10 @@ impl Scheduler {
         let priority = self.policy.priority();
         self.threads.push(Thread::new(id, process, host, self.threads_started, priority));
         self.threads_started += 1;
-        self.threads.len() - 1
+
+        let at = self.threads.len() - 1;
+        self.key_birth(at);
+        at
     }
 
     pub(crate) fn live_threads(&self) -> impl Iterator<Item = &Thread> {
@@ -162,6 +171,15 @@ impl Scheduler {
 
     /// Picks a runnable thread and starts its time slice.
     pub(crate) fn next_thread(&mut self) -> Option<usize> {
+        let chosen =
+            if self.is_keyed() { self.choose_by_keys()? } else { self.choose_by_stream()? };
+        self.current = Some(self.threads[chosen].id);
+        self.slices += 1;
+        (self.slice_calls, self.slice_other_calls, self.slice_traps) = (0, 0, 0);
+        Some(chosen)
+    }
+
+    fn choose_by_stream(&mut self) -> Option<usize> {
         let (ready, priorities) = &mut self.ready;
         ready.clear();
         priorities.clear();
@@ -175,11 +193,7 @@ impl Scheduler {
             return None;
         }
         let current = ready.iter().position(|at| Some(self.threads[*at].id) == self.current);
-        let chosen = ready[self.policy.choose(priorities, current)];
-        self.current = Some(self.threads[chosen].id);
-        self.slices += 1;
-        (self.slice_calls, self.slice_other_calls, self.slice_traps) = (0, 0, 0);
-        Some(chosen)
+        Some(ready[self.policy.choose(priorities, current)])
     }
 
     /// The preemption point at syscall entry. Returns whether the thread was descheduled.
@@ -187,6 +201,7 @@ impl Scheduler {
         self.slice_calls += 1;
         let decision = match self.slice_calls > limits::TURN_CALLS_MAX {
             true => Decision::Delay(limits::TURN_NS),
+            false if self.is_keyed() => self.decide_by_keys(at),
             false => self.policy.before_call(self.calls, &mut self.threads[at].priority),
         };
         match decision {
@@ -218,13 +233,14 @@ impl Scheduler {
     }
 
     /// The number of syscalls that the running thread can make without being preempted.
-    pub(crate) fn budget(&self, at: usize) -> u64 {
+    pub(crate) fn budget(&mut self, at: usize) -> u64 {
         if self.threads[at].starvation.needs_stop() {
             return 0;
         }
         let left = limits::TURN_CALLS_MAX.saturating_sub(self.slice_calls);
         let left = self.threads[at].idling.until_sample().min(left.into());
-        self.policy.calls_until_preemption(self.calls).min(left)
+        let keyed = self.keyed_budget(at);
+        keyed.unwrap_or_else(|| self.policy.calls_until_preemption(self.calls)).min(left)
     }
 
     pub(crate) fn count_calls(&mut self, at: usize, calls: u64) {
@@ -236,8 +252,10 @@ impl Scheduler {
         self.threads[at].spinning = SpinState::default();
     }
 
-    /// Accounts for patched syscalls as if each had passed the preemption point.
-    pub(crate) fn spend_budget(&mut self, at: usize, calls: u64) {
+    /// Accounts for patched syscalls as if each had passed the preemption point. `wakeups` of them
+    /// concerned a futex or an eventfd.
+    pub(crate) fn spend_budget(&mut self, at: usize, calls: u64, wakeups: u64) {
+        self.spend_keyed_budget(at, calls, wakeups);
         self.policy.skip(calls);
         self.slice_calls += calls as u32;
         self.count_calls(at, calls);
@@ -248,6 +266,7 @@ impl Scheduler {
         if !matches!(on, Condition::Descheduled | Condition::Idle(_)) {
             self.threads[at].idling = Default::default();
         }
+        self.threads[at].pause = Some(Pause { since: self.now, deadline, kind: on.kind() });
         self.has_contenders |= matches!(on, Condition::Release);
         self.threads[at].state = State::Blocked(Wait { deadline, on, number: self.waits });
     }

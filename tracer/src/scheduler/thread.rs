@@ -11,6 +11,9 @@ use crate::clock::host::ClockKind;
 use crate::error::TraceError;
 use crate::fs::directory::Inode;
 use crate::process::table::ProcessIndex;
+use crate::random::Random;
+use crate::scheduler::keys::Role;
+use crate::scheduler::looping::Looping;
 use crate::scheduler::spin::{BusyPolling, BusyWaiting, IdlePolling, SpinState, Starvation};
 use crate::time::Nanos;
 use crate::tracee;
@@ -45,8 +48,15 @@ pub(crate) struct Thread {
     pub(crate) signal: i32,
     /// Its creation order, which unlike the TID is deterministic.
     pub(crate) number: u32,
-    /// PCT priority; the highest runs first.
+    /// The highest runs first.
     pub(super) priority: u64,
+    /// Its keyed stream since it last woke up.
+    pub(super) draws: Random,
+    /// The wait after which it needs a new stream.
+    pub(super) pause: Option<Pause>,
+    /// The role of its pending syscall, in a keyed machine.
+    pub(crate) role: Option<Role>,
+    pub(crate) looping: Looping,
     pub(crate) at_syscall_entry: bool,
     /// Whether the thread was last resumed for a single step.
     pub(crate) is_stepping: bool,
@@ -79,6 +89,37 @@ pub(super) struct Wait {
     pub(crate) on: Condition,
     /// Sequence number, for FIFO wakeups.
     pub(crate) number: u64,
+}
+
+/// What the key of a wakeup needs to know of the wait.
+#[derive(Clone, Copy)]
+pub(super) struct Pause {
+    pub(super) since: Nanos,
+    pub(super) deadline: Option<Nanos>,
+    pub(super) kind: PauseKind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum PauseKind {
+    Sleep,
+    Futex,
+    Input,
+    Disk,
+    Imposed,
+    Other,
+}
+
+impl Condition {
+    pub(super) fn kind(&self) -> PauseKind {
+        match self {
+            Condition::Time => PauseKind::Sleep,
+            Condition::Futex { .. } => PauseKind::Futex,
+            Condition::Descriptors(_) | Condition::Idle(_) => PauseKind::Input,
+            Condition::Disk => PauseKind::Disk,
+            Condition::Descheduled => PauseKind::Imposed,
+            _ => PauseKind::Other,
+        }
+    }
 }
 
 pub(crate) enum Condition {
@@ -143,6 +184,10 @@ impl Thread {
             signal: 0,
             number,
             priority,
+            draws: Random::default(),
+            pause: None,
+            role: None,
+            looping: Looping::default(),
             at_syscall_entry: false,
             is_stepping: false,
             spinning: SpinState::default(),

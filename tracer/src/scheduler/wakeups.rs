@@ -62,9 +62,10 @@ impl Scheduler {
 
     /// Wakes threads whose deadline has expired.
     pub(crate) fn wake_by_time(&mut self) {
+        let last_tick = self.last_tick();
         for thread in &mut self.threads {
             let State::Blocked(wait) = &thread.state else { continue };
-            let is_due = wait.deadline.is_some_and(|deadline| deadline <= self.now);
+            let is_due = wait.deadline.is_some_and(|deadline| deadline <= last_tick);
             if !is_due || self.paused[thread.host] || thread.is_stopped {
                 continue;
             }

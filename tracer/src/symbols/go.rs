@@ -1,6 +1,7 @@
 //! Sites of Go binaries, from the pclntab, which survives stripping and describes inlining.
 
 mod body;
+pub(crate) mod draws;
 mod idioms;
 mod names;
 mod pclntab;
@@ -30,11 +31,10 @@ pub(super) fn read(
 ) -> Result<(Vec<Candidate>, Option<GoRuntime>), NoSites> {
     let header = pclntab::find(elf).ok_or(NoSites::GoVersion)?;
     let table = Table::parse(elf, header).ok_or(NoSites::GoLayout)?;
-    let build_info = elf.section_by_name(".go.buildinfo").and_then(|it| it.data().ok());
     let mut reader = Reader {
         table: &table,
         filter,
-        project: Project::new(&String::from_utf8_lossy(build_info.unwrap_or_default())),
+        project: project_of(elf),
         symbols: FxHashMap::default(),
         files: FxHashMap::default(),
         operations: FxHashMap::default(),
@@ -48,6 +48,11 @@ pub(super) fn read(
         reader.read_function(func);
     }
     Ok((reader.found, runtime))
+}
+
+fn project_of(elf: &Elf<'_>) -> Project {
+    let build_info = elf.section_by_name(".go.buildinfo").and_then(|it| it.data().ok());
+    Project::new(&String::from_utf8_lossy(build_info.unwrap_or_default()))
 }
 
 /// The addresses of a program's functions and types.

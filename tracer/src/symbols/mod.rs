@@ -20,6 +20,7 @@ use object::read::elf::{ElfFile64, SectionHeader as _};
 use object::{Architecture, LittleEndian, Object, ReadCache};
 
 pub use self::changes::changes;
+pub(crate) use self::go::draws::{GoDraws, Runtime};
 pub use crate::changes::{Changed, Changes, Incomparable};
 
 /// Selects the code that has sites.

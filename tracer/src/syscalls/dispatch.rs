@@ -12,6 +12,7 @@ use crate::kernel::state::Kernel;
 use crate::limits;
 use crate::patching::patcher::is_patchable;
 use crate::process::program::Exit;
+use crate::scheduler::keys::Role;
 use crate::scheduler::thread::Condition;
 use crate::syscalls::action::Action;
 use crate::syscalls::futex::sys_futex;
@@ -26,7 +27,8 @@ use crate::syscalls::tcp::{
     sys_setsockopt, sys_shutdown, sys_socket, without_address,
 };
 use crate::syscalls::time::{
-    sys_adjtimex, sys_clock_gettime, sys_clock_nanosleep, sys_gettimeofday, sys_nanosleep, sys_time,
+    is_go_backoff, sys_adjtimex, sys_clock_gettime, sys_clock_nanosleep, sys_gettimeofday,
+    sys_nanosleep, sys_time,
 };
 use crate::syscalls::write::{sys_copy, sys_splice, sys_write};
 use crate::syscalls::{aio, direct, files, ipc, mmap, stat, sync, timers, users};
@@ -98,6 +100,9 @@ fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, Trac
         | libc::SYS_timerfd_gettime => timers::sys_timer(kernel, at, &r),
         libc::SYS_timerfd_create | libc::SYS_eventfd | libc::SYS_eventfd2 => {
             return timers::sys_eventfd(kernel, at, &r);
+        }
+        libc::SYS_nanosleep | libc::SYS_sched_yield if is_go_backoff(kernel, at, &r) => {
+            Action::Block(Some(kernel.scheduler.last_tick()), Condition::Time)
         }
         libc::SYS_nanosleep => sys_nanosleep(kernel, at, r.arg(0)),
         libc::SYS_clock_nanosleep => sys_clock_nanosleep(kernel, at, &r),
@@ -247,6 +252,10 @@ fn count_call(kernel: &mut Kernel, at: usize, r: &Registers) {
     kernel.digest.note(thread, Step::Call(r.number() as u16), now);
     if !is_preemption_point(r) {
         return;
+    }
+    if kernel.scheduler[at].role == Some(Role::Aside) {
+        // The call only shows that the thread does not spin.
+        return kernel.scheduler.count_calls(at, 0);
     }
     kernel.scheduler.count_calls(at, 1);
     if !is_patchable(r) {

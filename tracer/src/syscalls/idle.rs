@@ -13,6 +13,7 @@ use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::kernel::state::Kernel;
 use crate::limits;
 use crate::patching::patcher::is_patchable;
+use crate::scheduler::keys::Role;
 use crate::scheduler::thread::Condition;
 use crate::scheduler::wakeups::any_ready;
 use crate::syscalls::poll::{WaitLimit, is_epoll, poll_timeout, polled_descriptors};
@@ -38,7 +39,7 @@ pub(crate) fn delays(kernel: &mut Kernel, at: usize, r: &Registers) -> bool {
         libc::SYS_read if kernel.scheduler[at].idling.until_sample() == 0 => {
             limits::READ_SAMPLE_CALLS
         }
-        _ if is_patchable(r) => return false,
+        _ if is_patchable(r) || kernel.scheduler[at].role == Some(Role::Aside) => return false,
         call if is_receive || is_epoll(call) => 1,
         libc::SYS_getsockopt | libc::SYS_clock_gettime | libc::SYS_gettimeofday => return false,
         _ => return reset(kernel, at),

@@ -18,6 +18,7 @@ mod open_file;
 mod paths;
 mod poll;
 mod read;
+pub(crate) mod role;
 mod signals;
 mod socket_io;
 mod stat;

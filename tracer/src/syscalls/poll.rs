@@ -36,11 +36,16 @@ pub(super) enum WaitLimit {
 pub(super) fn sys_poll(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, TraceError> {
     let timeout = poll_timeout(kernel, at, &r);
     if let WaitLimit::None = timeout {
-        // Advance time, so that polling loops terminate.
-        kernel.scheduler.advance_to(kernel.scheduler.now() + limits::CLOCK_READ_NS);
+        kernel.charge_look();
         return Ok(throttle(kernel, at, &r).unwrap_or(Action::Passthrough));
     }
     let deadline: Option<Nanos> = match (kernel.scheduler[at].deadline, timeout) {
+        // The netpoller rounds its timeout to whole milliseconds, and checks the time when it wakes.
+        // It wakes at the first tick after its timer, whether or not other timers have woken it before.
+        (None, WaitLimit::For(nanos)) if is_netpoller(kernel, at, &r) => {
+            let least = if nanos == MILLISECOND { 1 } else { nanos - limits::TICK_NS };
+            Some(relative_deadline(kernel, at, least))
+        }
         (None, WaitLimit::For(nanos)) => Some(relative_deadline(kernel, at, nanos)),
         (kept, _) => kept,
     };
@@ -70,6 +75,11 @@ pub(super) fn sys_poll(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
         call if is_epoll(call) || (call == libc::SYS_poll && is_ready) => Ok(Action::Passthrough),
         _ => poll_now(kernel, at, r, deadline),
     }
+}
+
+fn is_netpoller(kernel: &Kernel, at: usize, r: &Registers) -> bool {
+    const EVENTS: u64 = 128;
+    kernel.scheduler.is_go(at) && r.number() == libc::SYS_epoll_pwait && r.arg(2) == EVENTS
 }
 
 /// Delays a poll with a zero timeout, if its thread is busy-polling. Trampolines handle epoll.
@@ -129,7 +139,7 @@ fn poll_now(
     if kernel.execute(at, &r, with_zero_timeout(kernel, at, r))?.is_none() {
         return Ok(Action::Exited);
     }
-    let left = deadline.map(|deadline| deadline.saturating_sub(kernel.scheduler.now()));
+    let left = deadline.map(|deadline| deadline.saturating_sub(kernel.now_of(at)));
     let (address, unit) = match r.number() {
         libc::SYS_ppoll => (r.arg(2), 1),
         libc::SYS_pselect6 => (r.arg(4), 1),

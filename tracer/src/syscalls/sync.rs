@@ -16,6 +16,7 @@ use crate::fs::unsynced::PAGE;
 use crate::fs::watch::FileOp;
 use crate::kernel::state::Kernel;
 use crate::process::table::{Process, ProcessIndex};
+use crate::scheduler::keys::Subject;
 use crate::scheduler::thread::Condition;
 use crate::syscalls::action::Action;
 use crate::syscalls::open_file::untrackable;
@@ -90,7 +91,8 @@ pub(super) fn in_flight(kernel: &mut Kernel, at: usize) -> Vec<Barrier> {
 pub(super) fn latency(kernel: &mut Kernel, at: usize) -> Option<Nanos> {
     let Process { host, program, .. } = *kernel.process(at);
     let program = &mut kernel.programs[program];
-    let drawn = kernel.in_flight.latency(host, program.random())?;
+    let mut keyed = kernel.scheduler.draw(host, Subject::Sync);
+    let drawn = kernel.in_flight.latency(host, keyed.as_mut().unwrap_or(program.random()))?;
     // Make the last sync before a crash slow, so that a node that acknowledges too early has time
     // to send the acknowledgement.
     Some(if program.is_at_crash_point() { SLOW_SYNC_NS } else { drawn })

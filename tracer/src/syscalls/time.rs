@@ -49,14 +49,8 @@ fn kind(clock: u64) -> ClockKind {
     }
 }
 
-/// Reads the host's clock, which costs virtual time.
-fn read_clock(kernel: &mut Kernel, at: usize, kind: ClockKind) -> u64 {
-    kernel.scheduler.advance_to(kernel.scheduler.now() + limits::CLOCK_READ_NS);
-    kernel.host(at).clock.read(kind, kernel.scheduler.now())
-}
-
 pub(super) fn sys_clock_gettime(kernel: &mut Kernel, at: usize, r: &Registers) -> Action {
-    let reading = read_clock(kernel, at, kind(r.arg(0)));
+    let reading = kernel.read_clock(at, kind(r.arg(0)));
     match write_pair(kernel.scheduler[at].id, r.arg(1), reading / SECOND, reading % SECOND) {
         true => Action::Return(0),
         false => Action::error(Errno::EFAULT),
@@ -64,7 +58,7 @@ pub(super) fn sys_clock_gettime(kernel: &mut Kernel, at: usize, r: &Registers) -
 }
 
 pub(super) fn sys_gettimeofday(kernel: &mut Kernel, at: usize, r: &Registers) -> Action {
-    let reading = read_clock(kernel, at, ClockKind::Real);
+    let reading = kernel.read_clock(at, ClockKind::Real);
     match r.arg(0) == 0
         || write_pair(kernel.scheduler[at].id, r.arg(0), reading / SECOND, reading % SECOND / 1_000)
     {
@@ -74,7 +68,7 @@ pub(super) fn sys_gettimeofday(kernel: &mut Kernel, at: usize, r: &Registers) ->
 }
 
 pub(super) fn sys_time(kernel: &mut Kernel, at: usize, r: &Registers) -> Action {
-    let seconds = read_clock(kernel, at, ClockKind::Real) / SECOND;
+    let seconds = kernel.read_clock(at, ClockKind::Real) / SECOND;
     if r.arg(0) != 0 && !tracee::write(kernel.scheduler[at].id, r.arg(0), &seconds.to_le_bytes()) {
         return Action::error(Errno::EFAULT);
     }
@@ -83,7 +77,7 @@ pub(super) fn sys_time(kernel: &mut Kernel, at: usize, r: &Registers) -> Action 
 
 /// Reports a synchronized clock without an error, and refuses to adjust it.
 pub(super) fn sys_adjtimex(kernel: &mut Kernel, at: usize, address: u64) -> Action {
-    let (id, now) = (kernel.scheduler[at].id, read_clock(kernel, at, ClockKind::Real));
+    let (id, now) = (kernel.scheduler[at].id, kernel.read_clock(at, ClockKind::Real));
     match tracee::read_u32(id, address) {
         Some(0 | libc::ADJ_OFFSET_SS_READ) if tracee::write(id, address, &[0; TIMEX_BYTES]) => {
             write_pair(id, address + TIMEX_TIME, now / SECOND, now % SECOND / 1_000);
@@ -96,7 +90,11 @@ pub(super) fn sys_adjtimex(kernel: &mut Kernel, at: usize, address: u64) -> Acti
 
 /// Converts a relative timeout on the host's clock to virtual time.
 pub(super) fn relative_deadline(kernel: &Kernel, at: usize, duration: u64) -> Nanos {
-    kernel.host(at).clock.after(kernel.scheduler.now(), duration)
+    if duration == 0 && kernel.scheduler.is_keyed() {
+        return kernel.scheduler.now();
+    }
+    let duration = duration.saturating_add(kernel.clock_lead(at));
+    kernel.scheduler.round_for_go(at, kernel.host(at).clock.after(kernel.scheduler.now(), duration))
 }
 
 /// Converts an absolute timeout to virtual time, and records it for later clock adjustments.
@@ -111,6 +109,15 @@ pub(super) fn absolute_deadline(
     kernel.host(at).clock.when(kind, kernel.scheduler.now(), reading)
 }
 
+/// Whether a `sched_yield` or a `nanosleep` of Go's runtime only lets other threads run first, as
+/// before it steals a goroutine. That must take no time, because a garbage collection causes it too.
+pub(super) fn is_go_backoff(kernel: &Kernel, at: usize, r: &Registers) -> bool {
+    const BACKOFF_NS_MAX: u64 = 3_000;
+    let duration = || read_duration(kernel.scheduler[at].id, r.arg(0), 1);
+    kernel.scheduler.is_go(at)
+        && (r.number() == libc::SYS_sched_yield || duration().is_ok_and(|it| it <= BACKOFF_NS_MAX))
+}
+
 pub(super) fn sys_nanosleep(kernel: &mut Kernel, at: usize, duration: u64) -> Action {
     match read_duration(kernel.scheduler[at].id, duration, 1) {
         Ok(duration) => {
@@ -118,6 +125,7 @@ pub(super) fn sys_nanosleep(kernel: &mut Kernel, at: usize, duration: u64) -> Ac
             // time, make it sleep for at least the stall's polling interval.
             let least = kernel.breakpoints.table.poll_interval(kernel.scheduler[at].process);
             let least = kernel.scheduler.now() + least.unwrap_or(limits::SLEEP_NS_MIN);
+            let least = kernel.scheduler.round_for_go(at, least);
             let deadline = relative_deadline(kernel, at, duration).max(least);
             Action::Block(Some(deadline), Condition::Time)
         }
@@ -143,6 +151,6 @@ pub(super) fn sys_clock_nanosleep(kernel: &mut Kernel, at: usize, r: &Registers)
 pub(crate) fn emulate_rdtsc(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
     let r = kernel.scheduler[at].registers()?;
     let Some(code) = tracee::read(kernel.scheduler[at].id, r.ip()) else { return Ok(false) };
-    let emulated = after_rdtsc(r, code, || read_clock(kernel, at, ClockKind::Monotonic));
+    let emulated = after_rdtsc(r, code, || kernel.read_clock(at, ClockKind::Monotonic));
     emulated.map_or(Ok(false), |r| kernel.scheduler[at].set_registers(r).map(|()| true))
 }

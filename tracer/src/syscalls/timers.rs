@@ -37,7 +37,7 @@ pub(super) fn sys_timer(kernel: &mut Kernel, at: usize, r: &Registers) -> Action
 }
 
 fn operate(kernel: &mut Kernel, at: usize, r: &Registers, timer: usize) -> Result<i64, Errno> {
-    let (id, clock, now) = (kernel.scheduler[at].id, kernel.host(at).clock, kernel.scheduler.now());
+    let (id, clock, now) = (kernel.scheduler[at].id, kernel.host(at).clock, kernel.now_of(at));
     // The addresses of the new and the old setting, and the unit of their fractions.
     let (new, old, unit) = match r.number() {
         libc::SYS_timer_getoverrun => {
@@ -128,7 +128,7 @@ fn interval_timer(kernel: &mut Kernel, at: usize, which: i32) -> usize {
 }
 
 fn alarm(kernel: &mut Kernel, at: usize, seconds: u32) -> i64 {
-    let (clock, now) = (kernel.host(at).clock, kernel.scheduler.now());
+    let (clock, now) = (kernel.host(at).clock, kernel.now_of(at));
     let timer = interval_timer(kernel, at, libc::ITIMER_REAL);
     let [_, left] = kernel.timers[timer].get(&clock, now);
     kernel.timers[timer].set((&clock, now), [0, u64::from(seconds) * SECOND], false);

@@ -133,6 +133,9 @@ impl Case {
         let host = Host { name: "n1".to_owned(), address: Ipv4Addr::new(10, 77, 0, 1).into() };
         let mut machine = Machine::new(seed, vec![host], scratch.path()).unwrap();
         machine.keep_journal();
+        if seed % 2 == 1 {
+            machine.key_draws();
+        }
         if seed % 4 >= 2 {
             machine.delay_syncs();
         }

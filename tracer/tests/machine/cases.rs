@@ -7,6 +7,8 @@ mod isolation;
 mod like_go;
 #[path = "programs.rs"]
 mod programs;
+#[path = "rebuilt.rs"]
+mod rebuilt;
 #[path = "run.rs"]
 mod run;
 
@@ -82,7 +84,7 @@ pub fn main() -> ExitCode {
             Ok(())
         })
     };
-    let tests = tests.into_iter().chain(isolation::TESTS);
+    let tests = tests.into_iter().chain(isolation::TESTS).chain(rebuilt::TESTS);
     let second_tier = tests.map(|it| trial(it).with_ignored_flag(true));
     libtest_mimic::run(&Arguments::from_args(), second_tier.collect()).exit_code()
 }

@@ -299,7 +299,12 @@ fn recv_all(port: u16) {
     let mut bytes = [0; 10];
     let began = Instant::now();
     let received = recv(stream.as_raw_fd(), &mut bytes, MsgFlags::MSG_WAITALL).unwrap();
-    println!("{received} bytes after {} ms: {bytes:?}", began.elapsed().as_millis());
+    println!("{received} bytes after {} ms: {bytes:?}", millis_since(began));
+}
+
+/// Rounds, because clock readings lead virtual time by a few microseconds.
+fn millis_since(began: Instant) -> u128 {
+    (began.elapsed().as_micros() + 100) / 1_000
 }
 
 fn send_slowly(address: &str) {
@@ -368,7 +373,7 @@ fn udp_client(address: &str, times: usize) {
         let began = Instant::now();
         socket.send(&vec![7; 500 * number]).unwrap();
         let received = socket.recv(&mut [0; 2_000]).unwrap();
-        println!("{received} bytes after {} ms", began.elapsed().as_millis());
+        println!("{received} bytes after {} ms", millis_since(began));
     }
 }
 
@@ -392,7 +397,7 @@ fn echo_client(address: &str, times: u32) {
         let answer = stream.write_all(b"hello").and_then(|()| stream.read(&mut buffer));
         match answer {
             Ok(0) => break,
-            Ok(read) => println!("echo {read} bytes after {} ms", began.elapsed().as_millis()),
+            Ok(read) => println!("echo {read} bytes after {} ms", millis_since(began)),
             Err(_) => return println!("broken"),
         }
         thread::sleep(Duration::from_millis(10));

@@ -39,6 +39,7 @@ impl Cluster {
         };
         let hosts = (1..=programs.len()).map(host).collect();
         let mut machine = Machine::new(seed, hosts, folder.path()).unwrap();
+        machine.key_draws();
         let mark = folder.path().file_name().unwrap().display().to_string();
         for (at, arguments) in programs.iter().enumerate() {
             let own = folder.path().join(format!("of {at}"));

@@ -2,6 +2,7 @@
 
 pub(crate) mod decode;
 pub(crate) mod file_cache;
+pub(crate) mod go_stubs;
 pub(crate) mod rdrand;
 pub(crate) mod registers;
 pub(crate) mod signatures;

@@ -32,7 +32,7 @@ const GROUPS: &[Group] = &[
     (
         Class::Emulated,
         "clock_gettime gettimeofday time adjtimex clock_adjtime",
-        "virtual time, also in the vDSO; a read costs 50 ns. CPU-time clocks read as `CLOCK_MONOTONIC`",
+        "virtual time, also in the vDSO, with [increasing readings](#keyed-draws). CPU-time clocks read as `CLOCK_MONOTONIC`",
     ),
     (
         Class::Emulated,

@@ -20,6 +20,8 @@ pub(crate) const JUMP_BYTES: usize = 5;
 pub(crate) const NOP: u8 = 0x90;
 /// The space for the relocated instruction that followed `syscall`.
 pub(crate) const NEXT_BYTES: usize = 6;
+/// The size of a read or write of an eventfd, by which runtimes wake their own threads.
+pub(crate) const NOTIFICATION_BYTES: u64 = 8;
 
 // `syscall` clobbers rcx and r11, so both are free as scratch registers.
 std::arch::global_asm!(
@@ -43,9 +45,12 @@ std::arch::global_asm!(
     "movabs rcx, {budget}",
     "dec qword ptr [rcx]",
     "js 2f",
+    "cmp rdx, {notification_bytes}",
+    "jne 5f",
+    "inc qword ptr [rcx + {notifications} - {budget}]",
     // Reset the clock-read limit, as a ptrace stop would.
-    "mov r11, [rcx + {monotonic} - {budget}]",
-    "add r11, {reads}",
+    "5: mov r11, [rcx + {monotonic} - {budget}]",
+    "add r11, [rcx + {reads} - {budget}]",
     "mov [rcx + {yield_at} - {budget}], r11",
     "syscall",
     "whitewater_trampoline_passed:",
@@ -70,7 +75,7 @@ std::arch::global_asm!(
     "mov [rcx + r11 + {wakes} - {woken}], rdi",
     "mov [rcx + r11 + {wakes} - {woken} + 8], rdx",
     "mov r11, [rcx + {monotonic} - {woken}]",
-    "add r11, {reads}",
+    "add r11, [rcx + {reads} - {woken}]",
     "mov [rcx + {yield_at} - {woken}], r11",
     "xor eax, eax",
     "jmp 3f",
@@ -86,6 +91,8 @@ std::arch::global_asm!(
     monotonic = const shared_page::MONOTONIC,
     yield_at = const shared_page::YIELD_AT,
     reads = const shared_page::READS_NS,
+    notification_bytes = const NOTIFICATION_BYTES,
+    notifications = const shared_page::NOTIFICATIONS,
     budget = const shared_page::BUDGET,
     woken = const shared_page::WOKEN,
     wakes = const shared_page::WAKES,
@@ -149,7 +156,7 @@ pub(crate) fn seccomp_prefix() -> [sock_filter; 9] {
     ]
 }
 
-/// Encodes `jmp rel32`. Both addresses must be below 2 GiB.
+/// Encodes `jmp rel32`. The addresses must be less than 2 GiB apart.
 pub(crate) fn jump(from: u64, to: u64) -> [u8; JUMP_BYTES] {
     let distance = to.wrapping_sub(from + JUMP_BYTES as u64) as u32;
     let mut jump = [JMP_REL32; JUMP_BYTES];
