@@ -212,6 +212,12 @@ pub struct Internal {
     /// Whether transactions are checked for convergence and staleness; see [`Quirks`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub checks_convergence: bool,
+    /// Whether the tracer keys its draws; see [`Quirks`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keys_draws: bool,
+    /// The nodes' Go programs whose runtime the tracer did not recognise.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeSet::is_empty")]
+    pub unkeyed_programs: std::collections::BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_reads: Option<NodeReads>,
     /// `model.needs_majority`.

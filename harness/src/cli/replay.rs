@@ -15,11 +15,12 @@ use super::verdict_text::{self, TEXT_AT, plural, shown};
 use super::{Format, help, output, runtime, variants};
 use crate::judge::causes::{causes, findings};
 use crate::judge::signature::Signature;
+use crate::manifest::Manifest;
 use crate::run::{Finished, RunResult};
 use crate::search::executor::processors;
 use crate::search::frontend::usage;
 use crate::search::launcher::{recurrences, violations};
-use crate::search::replay::{self, Difference, Replay, first_difference};
+use crate::search::replay::{self, Difference, Replay, Survival, first_difference};
 use crate::triage::statistics::Rate;
 
 /// The default of `--repeat` in real time.
@@ -112,6 +113,7 @@ fn compare(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
     let OutputFlags { out, verbose, format } = &arguments.output;
     let mut worst = exit_code::VALID;
     let mut rows: Vec<Json> = Vec::new();
+    let is_rebuilt = manifest.internal.inputs.is_some() && !replay.prepared.has_build_of(manifest);
 
     replay.run(
         arguments.times.unwrap_or(1),
@@ -129,6 +131,10 @@ fn compare(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
             let is_same = digest_holds && difference.is_none();
             let has_diverged = !digest_holds || manifest.digest.is_empty() && !is_same;
             let causes = has_diverged.then(|| replay::causes(recorded, &finished.run_dir));
+            let survival =
+                (!was_cut_off).then(|| Survival::of(recorded, &finished.run_dir, verdict));
+
+            let has_survived = is_rebuilt && survival.as_ref().is_some_and(Survival::is_complete);
 
             if *format == Format::Text {
                 // A run without a digest is compared by its records alone.
@@ -138,13 +144,28 @@ fn compare(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
                 };
                 let mut page = output::results_page();
                 verdict_text::write(&mut page, verdict, *verbose);
-                if let Some(causes) = &causes {
-                    print_comparison(&finished, by_digest, difference.as_ref());
-                    print_causes(causes, arguments);
-                    output::print(page);
-                } else {
-                    output::print(page);
-                    print_comparison(&finished, by_digest, difference.as_ref());
+                match (&causes, survival.as_ref().filter(|_| is_rebuilt)) {
+                    (_, Some(survival)) if has_survived => {
+                        output::print(page);
+                        if is_same {
+                            print_comparison(&finished, by_digest, None);
+                        }
+                        print_survival(survival, &finished);
+                        print_causes(causes.as_deref().unwrap_or_default());
+                    }
+                    (Some(causes), survival) => {
+                        survival.into_iter().for_each(|it| print_survival(it, &finished));
+                        print_comparison(&finished, by_digest, difference.as_ref());
+                        match survival.is_some_and(|it| it.same_failure != Some(false)) {
+                            true => print_causes(causes),
+                            false => print_divergence(causes, arguments),
+                        }
+                        output::print(page);
+                    }
+                    (None, _) => {
+                        output::print(page);
+                        print_comparison(&finished, by_digest, difference.as_ref());
+                    }
                 }
             }
 
@@ -152,6 +173,7 @@ fn compare(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
                 "run": finished.run_dir.id(),
                 "directory": finished.run_dir.path(),
                 "same": is_same,
+                "history": survival,
                 "causes": causes.unwrap_or_default(),
                 "digest": finished.digest.get("run"),
                 "recorded_digest": manifest.digest.get("run"),
@@ -163,7 +185,7 @@ fn compare(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
                 "violated": violations(verdict),
             }));
 
-            let code = if is_same { exit_code::VALID } else { exit_code::UNKNOWN };
+            let code = if is_same || has_survived { exit_code::VALID } else { exit_code::UNKNOWN };
             worst = exit_code::worst(worst, exit_code::worst(code, verdict.exit_code()));
             Ok(())
         },
@@ -178,15 +200,37 @@ fn compare(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
     Ok(worst)
 }
 
-fn print_causes(causes: &[String], arguments: &Arguments) {
+fn print_survival(survival: &Survival, finished: &Finished) {
     let mut page = output::results_page();
+    let colour = if survival.same_operations { GREEN } else { YELLOW };
+    page.item(0, (colour, "rebuilt"), TEXT_AT, &survival.sentence());
+
+    if let Some(first) = &survival.first_difference {
+        page.item(0, (BOLD, "recorded"), TEXT_AT, &first.base);
+        page.item(0, (BOLD, "now"), TEXT_AT, &first.candidate);
+        let manifest = Manifest::read(&finished.run_dir.manifest());
+        if let Some(why) = manifest.ok().and_then(|it| it.fragility()) {
+            page.item(0, (YELLOW, "note"), TEXT_AT, &why);
+        }
+    }
+    output::print(page);
+}
+
+fn print_causes(causes: &[String]) {
+    let mut page = output::results_page();
+    for cause in causes {
+        page.item(0, (YELLOW, "differs"), TEXT_AT, cause);
+    }
+    output::print(page);
+}
+
+fn print_divergence(causes: &[String], arguments: &Arguments) {
     let unknown =
         ["nothing that was recorded; `run --repeat 2` tests whether the system is deterministic"
             .to_owned()];
-    for cause in if causes.is_empty() { &unknown } else { causes } {
-        page.item(0, (YELLOW, "differs"), TEXT_AT, cause);
-    }
+    print_causes(if causes.is_empty() { &unknown } else { causes });
 
+    let mut page = output::results_page();
     let restore = match arguments.flags.scenario.overrides.get().trust_embedded {
         true => "",
         false => ", or --trust-embedded to restore the recorded paths, variables and packed files",

@@ -43,6 +43,8 @@ pub struct Quirks {
     pub no_blank_lines: bool,
     /// The final reads of transactions do not visit each node, and their staleness is not checked.
     pub no_convergence: bool,
+    /// The draws of a traced run come from shared streams, and a clock read takes virtual time.
+    pub shared_streams: bool,
 }
 
 impl Manifest {
@@ -65,6 +67,19 @@ impl Manifest {
             short_comparison: !self.internal.awaits_replicas,
             no_blank_lines: !self.internal.compares_blank_lines,
             no_convergence: !self.internal.checks_convergence,
+            shared_streams: is_lockstep && !self.internal.keys_draws,
         }
+    }
+
+    /// Says that the run's history depends on its exact build, if it does.
+    pub fn fragility(&self) -> Option<String> {
+        let cause = match self.internal.unkeyed_programs.first() {
+            Some(program) => format!("the Go runtime of {program} was not recognised"),
+            None if self.quirks().shared_streams && self.traced_cpu_ms.is_some() => {
+                "the run has the schedule of an earlier version".to_owned()
+            }
+            None => return None,
+        };
+        Some(format!("{cause}, so even a harmless change of the build may change the history"))
     }
 }

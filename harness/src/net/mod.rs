@@ -55,7 +55,7 @@ pub use network::{Namespaces, NetError, Network, NetworkConfig, Placement};
 pub use ports::{Port, Ports, Protocol};
 pub use record::{MessageFate, MessageRecord, message_kind};
 pub use route::DirectRoute;
-pub use router::{Arrival, Decision, Endpoint, Latency, Payload, Router, RouterConfig};
+pub use router::{Arrival, Decision, DrawKey, Endpoint, Latency, Payload, Router, RouterConfig};
 #[cfg(target_arch = "x86_64")]
 pub(crate) use shaper::{Piece, Shaper};
 pub use shared::FramingBreach;

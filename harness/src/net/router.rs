@@ -57,11 +57,21 @@ pub struct Latency {
 const LATENCY_SLOT_NS: u64 = 10_000_000;
 const LOSS_SLOT_NS: u64 = 1_000_000;
 
-/// The counter that keys a message's random draws: its number, or its time slot.
-fn draw_key(draws: Draws, number: u64, now_ns: u64, slot_ns: u64) -> u64 {
-    match draws {
-        Draws::ByTime => now_ns / slot_ns,
-        _ => number,
+/// What keys the random draws of a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DrawKey {
+    /// Its number on its link.
+    Number,
+    /// The instant at which it is sent. Its loss also depends on its number within that instant.
+    /// One more message then leaves the draws of later instants alone.
+    Instant,
+    /// Its time slot.
+    Slot,
+}
+
+impl From<Draws> for DrawKey {
+    fn from(draws: Draws) -> DrawKey {
+        if draws == Draws::ByTime { DrawKey::Slot } else { DrawKey::Number }
     }
 }
 
@@ -80,8 +90,7 @@ pub struct RouterConfig {
     pub latency: Latency,
     /// The run's seed.
     pub seed: u64,
-    /// Whether draws are keyed by message number or by time.
-    pub draws: Draws,
+    pub draws: DrawKey,
 }
 
 /// The delivery of a message.
@@ -134,7 +143,7 @@ pub struct Router<M> {
     peers: Delivery,
     latency: Latency,
     seed: u64,
-    draws: Draws,
+    draws: DrawKey,
     table: LinkTable,
     /// The version of `table`. Links recompile their rules lazily when the version changes.
     version: u64,
@@ -150,6 +159,8 @@ pub struct Router<M> {
 struct LinkState {
     latency: Stream,
     sent: u64,
+    /// The key of the latest message under [`DrawKey::Instant`].
+    instant_key: u64,
     /// The latest arrival so far. Later messages do not arrive before it, which keeps the link
     /// FIFO.
     last_arrival_ns: u64,
@@ -303,6 +314,13 @@ impl<M: Payload> Router<M> {
         let link = self.link(from, to);
         let number = link.sent;
         link.sent += 1;
+        link.instant_key = now_ns.max(link.instant_key + 1);
+        let key = match draws {
+            DrawKey::Number => number,
+            DrawKey::Instant if delivery == Delivery::Stream => now_ns,
+            DrawKey::Instant => link.instant_key,
+            DrawKey::Slot => now_ns / LOSS_SLOT_NS,
+        };
 
         let Some(rules) = &link.rules else {
             let at_ns = self.arrival(from, to, number, now_ns, now_ns);
@@ -314,9 +332,7 @@ impl<M: Payload> Router<M> {
         let fate = match (rules.cut_by(), delivery) {
             (Some(fault), Delivery::Lossy) => Fate::Drop { fault },
             (Some(fault), Delivery::Stream) => Fate::Hold { fault },
-            (None, _) => {
-                rules.decide_by(draw_key(draws, number, now_ns, LOSS_SLOT_NS), number, now_ns)
-            }
+            (None, _) => rules.decide_by(key, number, now_ns),
         };
 
         let forged = rules.intercepted_by().and_then(|fault| {
@@ -426,6 +442,7 @@ impl<M: Payload> Router<M> {
         let link = self.links.entry((from, to)).or_insert_with(|| LinkState {
             latency: latency_stream(seed, &name()),
             sent: 0,
+            instant_key: 0,
             last_arrival_ns: 0,
             version: 0,
             rules: None,
@@ -474,7 +491,11 @@ impl<M: Payload> Router<M> {
         if max_ns == 0 {
             return leaves_ns;
         }
-        let counter = draw_key(self.draws, number, leaves_ns, LATENCY_SLOT_NS);
+        let counter = match self.draws {
+            DrawKey::Number => number,
+            DrawKey::Instant => leaves_ns,
+            DrawKey::Slot => leaves_ns / LATENCY_SLOT_NS,
+        };
         let mut draw = self.link(from, to).latency.at(counter);
         let mut takes = min_ns;
         for _ in 0..=copy {
@@ -511,7 +532,7 @@ mod tests {
             peers,
             latency: LATENCY,
             seed: 7,
-            draws: Draws::ByNumber,
+            draws: DrawKey::Number,
         })
     }
 
@@ -558,7 +579,7 @@ mod tests {
     #[test]
     fn with_draws_by_time_omitted_messages_do_not_affect_the_rest() {
         let losses = table(&[("n1", "n2", 1, Effect::Drop { probability: 0.4 })]);
-        let arrivals = |draws: Draws, left_out: u32| {
+        let arrivals = |draws: DrawKey, left_out: u32| {
             let mut router = Router { draws, ..router(Delivery::Lossy) };
             let mut out = Vec::new();
             router.publish(&losses, 0, &mut out).unwrap();
@@ -568,9 +589,10 @@ mod tests {
             out.retain(|arrival| arrival.message % 7 >= 3);
             out
         };
-        assert_eq!(arrivals(Draws::ByTime, 3), arrivals(Draws::ByTime, 0));
-        assert_ne!(arrivals(Draws::ByNumber, 3), arrivals(Draws::ByNumber, 0));
-        let lost = 200 - arrivals(Draws::ByTime, 0).len() * 7 / 4;
+        assert_eq!(arrivals(DrawKey::Slot, 3), arrivals(DrawKey::Slot, 0));
+        assert_ne!(arrivals(DrawKey::Number, 3), arrivals(DrawKey::Number, 0));
+        assert_eq!(arrivals(DrawKey::Instant, 3), arrivals(DrawKey::Instant, 0));
+        let lost = 200 - arrivals(DrawKey::Slot, 0).len() * 7 / 4;
         assert!((40..120).contains(&lost), "{lost} of 200 are lost");
     }
 

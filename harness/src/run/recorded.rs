@@ -77,7 +77,10 @@ impl Prepared {
             || self.quirks.no_convergence
                 && !self.workloads.read_at_each_node(Quirks::default()).is_empty()
             || self.backend().is_traced()
-                && (is_elsewhere || self.quirks.busy_polls || self.quirks.no_node_surveys);
+                && (is_elsewhere
+                    || self.quirks.shared_streams
+                    || self.quirks.busy_polls
+                    || self.quirks.no_node_surveys);
         (!is_old).then_some(crate::host::release::SCHEDULE)
     }
 
@@ -88,10 +91,22 @@ impl Prepared {
     pub fn with_draws_of(mut self, recorded: &Manifest) -> Prepared {
         self.built.system.keys = Some(recorded.internal.keys.unwrap_or(Keys::Text));
         let Quirks {
-            no_stalls, no_datagram_faults, host_paths, host_mounts, host_settings, ..
+            no_stalls,
+            no_datagram_faults,
+            host_paths,
+            host_mounts,
+            host_settings,
+            shared_streams,
+            ..
         } = recorded.quirks();
-        self.quirks =
-            Quirks { no_datagram_faults, host_paths, host_mounts, host_settings, ..self.quirks };
+        self.quirks = Quirks {
+            no_datagram_faults,
+            host_paths,
+            host_mounts,
+            host_settings,
+            shared_streams,
+            ..self.quirks
+        };
         if self.built.system.client.is_some() {
             self.built.options.draw_only(&recorded.scenario.options);
         }

@@ -225,6 +225,7 @@ impl Prepared {
         manifest.internal.awaits_replicas = !self.quirks.short_comparison;
         manifest.internal.compares_blank_lines = !self.quirks.no_blank_lines;
         manifest.internal.checks_convergence = !self.quirks.no_convergence;
+        manifest.internal.keys_draws = !self.quirks.shared_streams;
         manifest.internal.needs_majority = self.built.system.model.needs_majority;
         manifest.internal.commit = release::commit().map(str::to_owned);
         manifest.internal.draws_datagram_faults = !self.quirks.no_datagram_faults

@@ -1,4 +1,4 @@
-//! A rebuild moves the schedule, and must not make a remaining bug look fixed. These tests are skipped
+//! A rebuild may move the schedule, and must not make a remaining bug look fixed. These tests are skipped
 //! without the tracer.
 
 use std::process::Command;
@@ -52,6 +52,36 @@ fn failure() -> Option<Scene> {
     };
     assert!((1..99).any(|seed| !fails("-DBANNER", seed) && fails("", seed)));
     Some(scene)
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_replay_says_whether_a_rebuild_keeps_the_history() {
+    let Some(scene) = failure() else { return };
+    for (flags, code, sentence) in [
+        ("-DLOGS", VIOLATION, "the history is the same, and the failure recurs"),
+        ("-DFIXED", UNKNOWN, "the history first differs at operation"),
+    ] {
+        shell(&scene, &format!("cc -o rebuilt shards.c {flags}"));
+        let replay = "replay found/latest --binary ./rebuilt --out out";
+        let done = scene.whitewater(replay).expect(code);
+        assert!(done.words().contains(sentence), "{done}");
+
+        let json = scene.whitewater(&format!("{replay} --format json")).json();
+        assert_eq!(json["history"]["same_failure"], code == VIOLATION);
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn time_passes_beside_a_busy_thread_and_the_wall_limit_acts() {
+    let Some(scene) = server() else { return };
+    build(&scene, "-DFIXED -DPOLLS=600");
+    scene.whitewater(&format!("run {TEST} --seed 1 --repeat 2 --out out")).expect(VALID);
+
+    build(&scene, "-DFIXED -DSLOW");
+    let done = scene.whitewater(&format!("run {TEST} --seed 1 --wall-limit 5s --out out"));
+    assert!(done.expect(UNKNOWN).words().contains("wall"));
 }
 
 #[test]

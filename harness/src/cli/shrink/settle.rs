@@ -33,7 +33,7 @@ pub fn settle(job: &Job<'_>, base: &str) -> anyhow::Result<Conclusion> {
     };
     let own = builds.run(scenario).filter(|it| wanted_in(it).is_some());
     let may_excuse = own.is_some() || !scenario.op.is_empty();
-    base.caveat().into_iter().for_each(|it| job.frontend.note(it));
+    base.caveats().for_each(|it| job.frontend.note(it));
 
     // Another path or environment moves the schedule. Equal findings under another seed settle nothing.
     let other = || {

@@ -77,6 +77,12 @@ impl Record {
             None => shown_group(run, []),
         };
 
+        // A traced clock runs ahead by less than a tick, so an event would follow the fault that it triggers.
+        let runs_ahead = manifest.internal.keys_draws
+            && manifest.virtual_unix_ns.is_some()
+            && !manifest.observed;
+        let tick = if runs_ahead { tracer::limits::TICK_NS as i64 } else { 1 };
+
         let mut events = Vec::new();
         read_traces(&traces, nodes, &BTreeMap::new(), &mut |item| {
             if let TraceItem::Event(mut event) = item {
@@ -84,6 +90,7 @@ impl Record {
                 if event.kind.name() == "leader" {
                     event.kind = Leader { last: 0, last_term: 0, granted_by: Vec::new() }.into();
                 }
+                event.head.t_ns -= event.head.t_ns % tick;
                 events.push(event);
             }
         })?;

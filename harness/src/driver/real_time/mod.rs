@@ -288,7 +288,7 @@ impl RealTime {
                     peers,
                     latency: Latency::NONE,
                     seed: plan.seed,
-                    draws: Draws::ByNumber,
+                    draws: Draws::ByNumber.into(),
                 };
                 let router =
                     StdioRouter::new(config, &launcher.byzantine, check, 0, plan.latency.clone());

@@ -1,5 +1,6 @@
 //! The event loop of virtual time, and the interface that a driver implements for it.
 
+use std::cell::OnceCell;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
@@ -30,7 +31,8 @@ pub(super) trait Driver {
     /// The shared state.
     fn sim(&mut self) -> &mut Sim<Self::Timer>;
     /// Advances the run. Increments `Sim::turns` unless it only waited for a node.
-    fn turn(&mut self);
+    /// `is_overdue` tells when an interrupt has waited too long for the turn to end.
+    fn turn(&mut self, is_overdue: &dyn Fn() -> bool);
     /// Takes all further draws from this seed.
     fn reseed(&mut self, seed: u64);
     /// Handles an expired timer.
@@ -106,6 +108,7 @@ pub(super) trait Driver {
         let (mut iterations, mut waited) = (0_u32, Duration::ZERO);
         // An interrupt takes effect at the end of a turn, where a replay can repeat it.
         let mut interrupt: Option<Instant> = None;
+        let (mut was_interrupted, has_debugger) = (false, watcher.debugger().is_some());
         while self.sim().ending.is_none() {
             iterations = iterations.wrapping_add(1);
             let waiting = self.sim().stats.waiting;
@@ -133,8 +136,8 @@ pub(super) trait Driver {
                 }
 
                 let sim = self.sim();
-                if interrupts.try_recv().is_ok() && watcher.debugger().is_none() {
-                    interrupt = Some(now);
+                if interrupts.try_recv().is_ok() && !has_debugger {
+                    (interrupt, was_interrupted) = (Some(now), true);
                 }
                 if interrupt.take_if(|at| now.duration_since(*at) > limits::STOP).is_some() {
                     // The turn takes too long: give up on an exact replay.
@@ -144,7 +147,11 @@ pub(super) trait Driver {
             }
 
             let before = self.sim().turns;
-            self.turn();
+            let awaited_since = OnceCell::new();
+            self.turn(&|| {
+                let is_awaited = was_interrupted || !has_debugger && !interrupts.is_empty();
+                is_awaited && awaited_since.get_or_init(Instant::now).elapsed() > limits::BUSY_TURN
+            });
             if let Some(debugger) = watcher.debugger() {
                 self.offer(debugger);
             }

@@ -22,3 +22,6 @@ pub const TRANSCRIPT_BYTES_MAX: usize = 256 << 20;
 
 /// How long an interrupt waits for the current turn to end.
 pub const STOP: Duration = Duration::from_secs(1);
+
+/// How long an interrupt waits for a traced thread that neither blocks nor produces output.
+pub const BUSY_TURN: Duration = Duration::from_secs(2);

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use results::{Settings, Span};
 
-use crate::manifest::{Entry, Listing};
+use crate::manifest::{Entry, Listing, Manifest};
 use crate::run::{FileStamps, Finished, Prepared, RunResult, UsageError, make_absolute};
 use crate::search::frontend::{Frontend, usage};
 use crate::search::launcher::Launcher;
@@ -36,6 +36,8 @@ pub struct Base {
     placement: OnceLock<Option<Placement>>,
     /// The digests of the files that the base has opened at its own path.
     own_files: Mutex<BTreeSet<String>>,
+    /// [`Manifest::fragility`] of the first run.
+    fragility: OnceLock<Option<String>>,
 }
 
 impl Base {
@@ -79,6 +81,7 @@ impl Base {
             stamps: [candidate, &prepared].map(Prepared::system_stamps),
             placement: OnceLock::new(),
             own_files: Mutex::default(),
+            fragility: OnceLock::new(),
             prepared,
         })
     }
@@ -121,8 +124,9 @@ impl Base {
         self.stamps != [candidate, &self.prepared].map(Prepared::system_stamps)
     }
 
-    pub fn caveat(&self) -> Option<&'static str> {
-        (self.placement.get() == Some(&None)).then_some(OWN_PATH)
+    pub fn caveats(&self) -> impl Iterator<Item = &str> {
+        let own_path = (self.placement.get() == Some(&None)).then_some(OWN_PATH);
+        own_path.into_iter().chain(self.fragility.get().and_then(Option::as_deref))
     }
 
     fn run_at(
@@ -134,7 +138,10 @@ impl Base {
         let prepared = self.prepared.for_scenario(scenario.clone()).map_err(|it| it.to_string())?;
         let prepared = &prepared.in_place_of(launcher.prepared, placement);
         let finished = Launcher { prepared, signatures: None, ..*launcher }.run(scenario);
-        finished.ok_or_else(|| "its run could not be started".to_owned())
+        let finished = finished.ok_or("its run could not be started")?;
+        self.fragility
+            .get_or_init(|| Manifest::read(&finished.run_dir.manifest()).ok()?.fragility());
+        Ok(finished)
     }
 
     fn place(&self, launcher: &Launcher<'_>, scenario: &Settings) -> Option<Placement> {

@@ -1,4 +1,4 @@
-//! A run's history without its times, which every change moves.
+//! A run's history without its times, which a change may move.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -70,6 +70,17 @@ impl History {
     /// The operations that completed before a time.
     pub fn until(&self, time: u64) -> impl Iterator<Item = &str> {
         self.entries.iter().filter(move |it| it.end < time).map(|it| &*it.text)
+    }
+
+    /// Whether all operations, including those that test commands recorded, have the same requests
+    /// and outcomes.
+    pub fn is_same_as(&self, other: &History) -> bool {
+        let recorded = |it: &History| it.by_key.get(&None).map(blake3::Hasher::finalize);
+        self.first_difference(other).is_none() && recorded(self) == recorded(other)
+    }
+
+    pub fn has_times_of(&self, other: &History) -> bool {
+        self.entries.iter().map(|it| it.end).eq(other.entries.iter().map(|it| it.end))
     }
 
     /// The first operation whose request or outcome differs on the base.

@@ -9,7 +9,7 @@
 
 pub mod base;
 pub mod functions;
-mod history;
+pub mod history;
 pub mod inquiry;
 pub mod pairs;
 mod ratchet;

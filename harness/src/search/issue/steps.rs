@@ -51,7 +51,7 @@ pub(super) fn section(
 ) -> String {
     let Operations { shown: ops, omitted } = operations(run, manifest, subject);
     let ApiCalls { about, mut calls, .. } = ApiCalls::read(run, |call| match call.is_operator {
-        true => !call.is_read_only && call.time <= subject.time,
+        true => !call.is_read_only && call.time <= as_read(subject.time),
         // A write's own lookups explain nothing, unless that write shows the failure.
         false => ops.iter().any(|op| {
             is_part(call, op)
@@ -75,7 +75,7 @@ pub(super) fn section(
     for step in timeline::own_steps(run, subject.time, OWN_STEPS_PER_KIND) {
         steps.push(Step::new(step.time, escaped(&format!("({}.)", step.text))));
     }
-    steps.extend(calls.iter().map(|it| of_call(it, subject.time)));
+    steps.extend(calls.iter().map(|it| of_call(it, as_read(subject.time))));
     let client = Client::of(run, manifest);
     if let Some(states) = &manifest.internal.states {
         steps.extend(ops.iter().map(|it| of_command(it, client.as_ref())));
@@ -197,11 +197,16 @@ fn is_part(call: &ApiCall, op: &Op) -> bool {
     let end = op.completed["time"].as_u64().unwrap_or(u64::MAX);
     let is_at_node = [&op.invoked, &op.completed].iter().any(|it| it["node"] == call.node.as_str());
     is_at_node
-        && (op.time()..=end).contains(&call.time)
+        && (op.time()..=as_read(end)).contains(&call.time)
         && call
             .key
             .as_deref()
             .is_none_or(|key| op.invoked["key"].as_str().is_none_or(|it| it == key))
+}
+
+/// The latest time that a client may read in this instant. A traced clock runs slightly ahead.
+fn as_read(time: u64) -> u64 {
+    time.saturating_add(tracer::limits::TICK_NS)
 }
 
 fn of_call(call: &ApiCall, until: u64) -> Step {

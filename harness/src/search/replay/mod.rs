@@ -8,6 +8,7 @@ mod difference;
 mod embedded;
 mod locate;
 mod packed;
+mod survival;
 
 use std::path::Path;
 
@@ -30,6 +31,7 @@ pub use causes::causes;
 pub use difference::{Difference, first_difference};
 pub use locate::{locate, restore_host};
 pub use packed::{extracted, fixed_in_place};
+pub use survival::Survival;
 
 /// A recorded run, ready to be replayed.
 pub struct Replay {

@@ -547,8 +547,10 @@ impl<D> Scheduler<'_, D> {
                 _ => Ok(()),
             });
             let logged = logged.and_then(|()| {
-                let caveat = self.setup.bases.get(record.cell).and_then(|it| it.caveat());
-                caveat.into_iter().try_for_each(|it| self.store.log_caveat(it))?;
+                let base = self.setup.bases.get(record.cell);
+                base.iter()
+                    .flat_map(|it| it.caveats())
+                    .try_for_each(|it| self.store.log_caveat(it))?;
                 let mut suspected = compared.iter().zip(&self.store.tally().suspicions);
                 suspected
                     .try_for_each(|(it, all)| inquiries::save(self.store.folder(), run, it, all))

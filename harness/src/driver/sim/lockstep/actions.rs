@@ -34,7 +34,7 @@ impl Driver for Lockstep {
         &mut self.sim
     }
 
-    fn turn(&mut self) {
+    fn turn(&mut self, _: &dyn Fn() -> bool) {
         self.advance();
     }
 

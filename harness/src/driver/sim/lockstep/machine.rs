@@ -134,7 +134,7 @@ impl Lockstep {
             peers,
             latency: LATENCY,
             seed: plan.seed,
-            draws,
+            draws: draws.into(),
         });
         let names = Names::new(plan.nodes.iter().chain(&clients), client_name(plan.senders()));
 

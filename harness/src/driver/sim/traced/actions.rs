@@ -32,9 +32,9 @@ impl Driver for Traced {
         &mut self.sim
     }
 
-    fn turn(&mut self) {
+    fn turn(&mut self, is_overdue: &dyn Fn() -> bool) {
         self.sim.turns += 1;
-        if let Err(error) = self.advance() {
+        if let Err(error) = self.advance(is_overdue) {
             self.dispatch(Event::HarnessFailed(error.to_string()));
         }
         self.sim.stats.syscalls = self.machine.calls();

@@ -167,7 +167,7 @@ impl Traced {
         setup: LockstepSetup,
         messages: mpsc::Sender<MessageRecord>,
     ) -> Result<Self, DriveError> {
-        let (seed, draws, read) = (setup.plan.seed, setup.draws, setup.plan.probe());
+        let (seed, draws, read) = (setup.plan.seed, setup.traced_draws(), setup.plan.probe());
         let disk_model = setup.disk_model;
         let sightings =
             setup.plan.faults.heuristics.has(Heuristic::Feedback).then(Sightings::default);
@@ -206,9 +206,6 @@ impl Traced {
         machine.name_files(file_name);
         for path in launcher.outside_paths() {
             outside::spellings(&path).for_each(|path| machine.allow_outside(path));
-        }
-        if !launcher.quirks.busy_polls {
-            machine.tell_waits_from_work();
         }
         if stdio.is_some() {
             machine.throttle_busy_polling();
@@ -283,7 +280,7 @@ impl Traced {
     }
 
     /// Runs the tracees until they produce output or a timer expires.
-    pub(super) fn advance(&mut self) -> Result<(), TraceError> {
+    pub(super) fn advance(&mut self, is_overdue: &dyn Fn() -> bool) -> Result<(), TraceError> {
         // Retry buffered requests.
         self.client.iter_mut().for_each(ClientProgram::send);
 
@@ -299,7 +296,7 @@ impl Traced {
 
         let marks = &mut self.sim.records.recorder.marks;
         let mut mark = |since, now, has_run: &[bool]| marks.poll_active(since, now, has_run);
-        let outputs = self.machine.run_by_host(until, &mut mark)?;
+        let outputs = self.machine.run_unless(until, &mut mark, is_overdue)?;
         if self.machine.is_frozen() {
             return Ok(());
         }
@@ -638,11 +635,14 @@ impl Traced {
 
         let caveats = super::caveats::sentences(self.machine.caveats());
         let outside = outside::records(self.machine.outside_accesses(), &self.sim.launcher.nodes);
+        let unkeyed = self.machine.unkeyed_programs().filter(|(host, _)| *host < self.nodes.len());
+        let unkeyed = unkeyed.map(|(_, name)| name.to_owned()).collect();
         let cpu_ms = self.machine.cpu_time().as_millis() as u64;
         crate::host::cpu_meter::add_traced_ms(cpu_ms);
         self.sim.records.write(|recorder| {
             recorder.update(|manifest| {
                 manifest.traced_cpu_ms = Some(cpu_ms);
+                manifest.internal.unkeyed_programs = unkeyed;
                 if !caveats.is_empty() {
                     manifest.caveats = caveats;
                 }

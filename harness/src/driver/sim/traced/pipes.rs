@@ -15,7 +15,7 @@ use crate::coordinator::event::{Nanos, client_name};
 use crate::driver::sim::limits::LATENCY;
 use crate::driver::sim::state::LockstepSetup;
 use crate::driver::stdio::StdioRouter;
-use crate::net::RouterConfig;
+use crate::net::{DrawKey, RouterConfig};
 use crate::system::Backend;
 
 /// The transport of nodes that exchange messages over standard input and output.
@@ -37,6 +37,16 @@ pub(super) struct Pipes {
     pub(super) elections: Elections,
 }
 
+impl LockstepSetup {
+    /// A rebuilt program may split its output into other packets, so their numbers are no keys.
+    pub(super) fn traced_draws(&self) -> DrawKey {
+        match self.draws.into() {
+            DrawKey::Number if !self.launcher.quirks.shared_streams => DrawKey::Instant,
+            key => key,
+        }
+    }
+}
+
 impl Stdio {
     /// `None` if the nodes use sockets.
     pub(super) fn of(setup: &LockstepSetup) -> Option<Stdio> {
@@ -50,7 +60,7 @@ impl Stdio {
             peers: setup.peers,
             latency: LATENCY,
             seed: plan.seed,
-            draws: setup.draws,
+            draws: setup.traced_draws(),
         };
         let (probe, latency) = (plan.probe(), plan.latency.clone());
         let check = |node: &NodeId| launcher.health_check(node, &probe);

@@ -23,6 +23,12 @@ impl Drop for Umask {
 }
 
 pub(super) fn show(machine: &mut Machine, launcher: &Launcher) -> std::io::Result<Option<Umask>> {
+    if !launcher.quirks.shared_streams {
+        machine.key_draws();
+    }
+    if !launcher.quirks.busy_polls {
+        machine.tell_waits_from_work();
+    }
     if !launcher.quirks.host_paths {
         machine.align_stacks();
     }
