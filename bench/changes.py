@@ -4,6 +4,7 @@
     bench/changes.py WHITEWATER DIR CASE...
 
 A case is a directory with the builds `new` and `old`, and a file `args` with other flags, such as `--system nats`.
+A row has the exit codes with and without --allow-doubts. A soak is stopped once it has blamed the change.
 A second invocation reuses the finished soaks in DIR.
 """
 
@@ -11,24 +12,40 @@ import argparse
 import json
 import shlex
 import subprocess
+import time
 from pathlib import Path
+
+
+def is_blamed(summary: Path) -> bool:
+    return summary.exists() and json.loads(summary.read_text())["outcome"] == "failed"
+
+
+def soak(arguments: argparse.Namespace, case: Path, out: Path) -> None:
+    builds = [*shlex.split((case / "args").read_text()), "--binary", f"{case}/new", "--base", f"{case}/old"]
+    fixed = ["--for", arguments.length, "--allow-doubts", "--jobs", "1", "--pack", "none", "--fresh", "--out", out]
+    with subprocess.Popen([arguments.whitewater, "soak", *builds, *fixed], stdout=subprocess.DEVNULL) as process:
+        while process.poll() is None and not is_blamed(out / "latest/summary.json"):
+            time.sleep(1)
+        process.terminate()
 
 
 def row(arguments: argparse.Namespace, case: Path) -> str:
     out = arguments.dir / case.name
     path = out / "latest/summary.json"
-    if not path.exists() or json.loads(path.read_text())["state"] != "ended":
-        builds = [*shlex.split((case / "args").read_text()), "--binary", f"{case}/new", "--base", f"{case}/old"]
-        fixed = ["--for", arguments.length, "--jobs", "1", "--pack", "none", "--fresh", "--out", out]
-        subprocess.run([arguments.whitewater, "soak", *builds, *fixed], stdout=subprocess.DEVNULL, check=False)
+    if not path.exists() or (json.loads(path.read_text())["state"] != "ended" and not is_blamed(path)):
+        soak(arguments, case, out)
 
     summary = json.loads(path.read_text())
     if "change" not in summary:
         raise SystemExit(f"{case}: {summary['problem']}")
 
-    failures = "; ".join(f"{it['signature']} ({it['attribution']})" for it in summary["change"]["failures"])
+    # The flag changes only the verdict, which a merge gives anew.
+    merge = [arguments.whitewater, "soak", "merge", out / "latest", "--out", out / "strict"]
+    strict = subprocess.run(merge, capture_output=True, check=False).returncode
+
+    failures = "; ".join(f"{it['signature']} ({it['standing']})" for it in summary["change"]["failures"])
     effort = f"{summary['runs']} runs, {summary['violations']} failed, {(summary['cpu_ms'] or 0) // 1000} CPU s"
-    return f"| {case.name} | {summary['exit_code']} | {effort} | {summary['change']['verdict']} | {failures} |"
+    return f"| {case.name} | {summary['exit_code']}, {strict} | {effort} | {summary['change']['verdict']} | {failures} |"
 
 
 def main() -> None:
