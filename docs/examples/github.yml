@@ -48,13 +48,16 @@ jobs:
             if [ -d earlier/soaks ] && { [ -d earlier/races ] || [ ! -f server-race ]; }; then break; fi
           done
           test -d earlier/soaks || echo "::warning::There is no earlier soak to compare with."
+      - name: Provide the known failures
+        # To accept a red night, commit the copy that its summary names.
+        run: touch known.toml known-races.toml
       - name: Soak
         # Cancellation signals only the step's own process, hence `exec`.
-        run: exec whitewater soak --for 4h --min-runs 100 --system ./system.toml --mode lockstep --out soaks --earlier earlier/soaks
+        run: exec whitewater soak --for 4h --min-runs 100 --system ./system.toml --mode lockstep --out soaks --earlier earlier/soaks --known known.toml
       - name: Soak a build with a race detector
         # Build it as ./server-race, with Go's -race or with -fsanitize=thread.
         if: ${{ !cancelled() && hashFiles('server-race') != '' }}
-        run: exec whitewater soak --for 1h --system ./system.toml --mode lockstep --binary ./server-race --out races --earlier earlier/races
+        run: exec whitewater soak --for 1h --system ./system.toml --mode lockstep --binary ./server-race --out races --earlier earlier/races --known known-races.toml
       - name: Show the summary
         if: always()
         run: for out in soaks races; do if [ -d $out/latest ]; then cat $out/latest/summary.md >> "$GITHUB_STEP_SUMMARY"; fi; done

@@ -27,7 +27,9 @@ soak:
         tar -xzf ./*.tar.gz --strip-components 1
         install whitewater /usr/local/bin/
       )
-    - whitewater soak --for 2h --min-runs 50 --system ./system.toml --mode lockstep --out soaks --earlier earlier
+    # To accept a red night, commit the copy that its summary names.
+    - touch known.toml
+    - whitewater soak --for 2h --min-runs 50 --system ./system.toml --mode lockstep --out soaks --earlier earlier --known known.toml
   after_script:
     - mkdir -p soaks && tar -czf soak.tar.gz soaks
     # A soak that could not start has a summary but no plan, and must not replace the history.

@@ -1,4 +1,4 @@
-# One plan, shared by the pods of a Job. When all have ended: whitewater soak merge soaks/JOB
+# One plan, shared by the pods of a Job. When all have ended: whitewater soak merge soaks/JOB --known soaks/known.toml
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -31,7 +31,9 @@ spec:
           command: ["sh", "-c"]
           args:
             - >-
+              touch /soaks/known.toml &&
               exec whitewater soak --runs 100000 --min-runs 4950 --system /my-raft.toml --mode lockstep
+              --known /soaks/known.toml
               --seed "$(echo "$JOB" | cksum | cut -d ' ' -f 1)"
               --shard "$((JOB_COMPLETION_INDEX + 1))/20"
               --out "/soaks/$JOB/$JOB_COMPLETION_INDEX"

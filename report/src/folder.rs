@@ -1,6 +1,7 @@
 //! The page that lists the runs in a folder, with a search form.
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
+use serde_json::{Value as Json, json};
 
 use crate::shown::{Shown, truncate};
 
@@ -76,40 +77,16 @@ pub fn page(list: &List) -> String {
 }
 
 /// Renders the list below the causes in the `summary.json` of a soak.
+///
+/// A row of its `table` may have `links`, each with a `name` and an `address` on this server.
 pub fn page_after_soak(list: &List, soak: &str, summary: &serde_json::Value) -> String {
-    let text = |it: &serde_json::Value| it.as_str().unwrap_or_default().to_owned();
-    let rate = |cause: &serde_json::Value| match cause["rates"].as_object() {
-        Some(builds) => {
-            let rates =
-                builds.iter().map(|(name, it)| format!("{} of {} with {name}", it[0], it[1]));
-            Vec::from_iter(rates).join(", ")
-        }
-        None => format!("{} of {}", cause["count"], summary["runs"]),
-    };
-
     let title = format!("{} · whitewater", list.folder);
     let content = html! {
         h1 { "Runs in " (Shown(&list.folder)) }
         @if !list.in_progress.is_empty() {
             p { "In progress: " @for (address, name) in &list.in_progress { a href=(address) { (Shown(name)) } " " } }
         }
-        @if let Some(causes) = summary["causes"].as_array().filter(|it| !it.is_empty()) {
-            table #causes {
-                caption { "Causes in the latest soak " (Shown(soak)) }
-                tr { th { "cause" } th { "damage" } th { "runs" } th { "since earlier soaks" } }
-                @for cause in causes {
-                    tr {
-                        td { (Shown(&text(&cause["signature"]))) @if cause["is_known"] == true { " (known)" } }
-                        td {
-                            (Shown(&text(&cause["damage"])))
-                            @for later in cause["consequences"].as_array().into_iter().flatten() { "; then " (Shown(&text(later))) }
-                        }
-                        td { (Shown(&rate(cause))) @if cause["is_damped"] == true { ", damped" } }
-                        td { (Shown(cause["status"].as_str().unwrap_or("no earlier soak"))) }
-                    }
-                }
-            }
-        }
+        (causes(soak, summary))
         @if !list.coverage.is_empty() {
             p { "Code coverage of soaks: " @for (address, name) in &list.coverage { a href=(address) { (Shown(name)) } " " } }
         }
@@ -144,6 +121,80 @@ pub fn page_after_soak(list: &List, soak: &str, summary: &serde_json::Value) -> 
         }
     };
     document(&title, &content)
+}
+
+fn causes(soak: &str, summary: &Json) -> Markup {
+    let rows = match summary["table"].as_array() {
+        Some(rows) => rows.clone(),
+        None => items(&summary["causes"]).map(|it| older_row(it, &summary["runs"])).collect(),
+    };
+    let is_local = |link: &&Json| {
+        text(&link["address"])
+            .strip_prefix('/')
+            .is_some_and(|it| it.starts_with(char::is_alphabetic))
+    };
+    html! {
+        @if let Some(outcome) = summary["outcome"].as_str() {
+            p {
+                "The latest soak: " strong { (Shown(outcome)) }
+                @if summary["state"] == "running" { " so far" }
+                ". " (Shown(text(&summary["change"]["verdict"])))
+            }
+        }
+        @if !rows.is_empty() {
+            table #causes {
+                caption { "Causes in the latest soak " (Shown(soak)) }
+                tr { @for name in ["cause", "damage", "runs", "since earlier soaks", "last soaks", "reports"] { th { (name) } } }
+                @for row in &rows {
+                    tr {
+                        @for key in ["cause", "damage", "runs", "status"] { td { (Shown(text(&row[key]))) } }
+                        td { @for line in items(&row["recent"]) { div { (Shown(text(line))) } } }
+                        td {
+                            @for link in items(&row["links"]).filter(is_local) {
+                                div { a href=(text(&link["address"])) { (Shown(text(&link["name"]))) } }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The row of a cause, for a summary without a `table`.
+fn older_row(cause: &Json, runs: &Json) -> Json {
+    let runs = match cause["rates"].as_object() {
+        Some(builds) => {
+            let rates =
+                builds.iter().map(|(name, it)| format!("{} of {} with {name}", it[0], it[1]));
+            Vec::from_iter(rates).join(", ")
+        }
+        None => format!("{} of {runs}", cause["count"]),
+    };
+    let mark = |key: &str, words| if cause[key] == true { words } else { "" };
+    let damage = [&cause["damage"]].into_iter().chain(items(&cause["consequences"]));
+    json!({
+        "cause": text(&cause["signature"]).to_owned() + mark("is_known", " (known)"),
+        "damage": Vec::from_iter(damage.map(text)).join("; then "),
+        "runs": runs + mark("is_damped", ", damped"),
+        "status": cause["status"].as_str().unwrap_or("no earlier soak"),
+    })
+}
+
+fn text(value: &Json) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
+fn items(list: &Json) -> impl Iterator<Item = &Json> {
+    list.as_array().into_iter().flatten()
+}
+
+/// Renders a page with the lines of a text file.
+pub fn text_file(name: &str, text: &str) -> String {
+    document(
+        name,
+        &html! { pre style="white-space: pre-wrap" { @for line in text.lines() { (Shown(line)) "\n" } } },
+    )
 }
 
 /// Renders a page with a single message.

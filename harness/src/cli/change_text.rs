@@ -7,19 +7,21 @@ use super::text::{Page, plain};
 use super::verdict_text::TEXT_AT;
 use crate::search::change::report::{Fact, Report};
 use crate::search::soak::change::{ChangeSummary, DESCRIBED_MAX};
-use crate::triage::attribution::Attribution;
+use crate::triage::attribution::Standing;
 
-fn heading(page: &mut Page, attribution: Attribution, text: &str) {
-    let label = match attribution {
-        Attribution::Introduced => (RED, "introduced"),
-        Attribution::Undecided => (YELLOW, "undecided"),
-        Attribution::InBase => (BOLD, "in base"),
+fn heading(page: &mut Page, standing: Standing, text: &str) {
+    let label = match standing {
+        Standing::Introduced => (RED, "introduced"),
+        Standing::Lead => (RED, "lead"),
+        Standing::Uncompared => (YELLOW, "uncompared"),
+        Standing::Doubt => (YELLOW, "doubt"),
+        Standing::InBase => (BOLD, "in base"),
     };
     page.item(0, label, TEXT_AT, text);
 }
 
 pub fn report(page: &mut Page, report: &Report<'_>) {
-    heading(page, report.conclusion.attribution, &report.title());
+    heading(page, report.standing, &report.title());
     for Fact { label, text, is_code } in report.facts() {
         match is_code {
             true => page.line(format!("{BOLD}{label:TEXT_AT$}{BOLD:#}{}", plain(&text))),
@@ -32,7 +34,7 @@ pub fn summary(page: &mut Page, change: &ChangeSummary, folder: &Path) {
     page.item(0, (BOLD, "change"), TEXT_AT, &change.verdict);
     for failure in &change.failures {
         let text = format!("{} ({})", failure.signature.masked(), failure.evidence());
-        heading(page, failure.attribution, &text);
+        heading(page, failure.standing, &text);
     }
     change.unreached().iter().for_each(|it| page.item(0, (YELLOW, "unreached"), TEXT_AT, it));
 

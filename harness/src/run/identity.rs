@@ -9,7 +9,7 @@ use results::manifest::file_digest;
 use results::scenario::Overrides;
 
 use super::Prepared;
-use super::inputs::{self, Snapshot};
+use super::inputs::{self, Snapshot, trees};
 use crate::programs::OwnWorkload;
 use crate::system;
 
@@ -23,6 +23,8 @@ pub struct Cache {
     programs: OnceLock<BTreeMap<String, String>>,
     /// The files of the decoder, if they can be traced.
     pub(super) decoder: Arc<OnceLock<Option<BTreeMap<PathBuf, tracer::computer::Use>>>>,
+    /// See [`Prepared::tree_digests`].
+    trees: Arc<OnceLock<BTreeMap<PathBuf, String>>>,
     /// The input snapshots by workload. They are shared by all scenarios of the system.
     snapshots: Arc<Mutex<BTreeMap<String, Arc<Snapshot>>>>,
 }
@@ -47,10 +49,11 @@ impl inputs::Inputs {
 }
 
 impl Prepared {
-    /// Identifies the system's version: the one in `describe`, and a digest of the system file and
-    /// of the files that its command names.
+    /// Identifies the system's version: the one in `describe`, and a digest of the system file, of
+    /// the files that its command names, and of the directories that it names.
     pub fn system_version(&self) -> String {
         let digests = self.system_files().into_iter().filter_map(|path| file_digest(&path).ok());
+        let digests = digests.chain(self.tree_digests().values().cloned());
         let digests: Vec<String> =
             digests.chain(self.built.system.image_digests().into_values().flatten()).collect();
         let version = self.built.describe.as_ref().map(|describe| describe.version.as_str());
@@ -61,6 +64,45 @@ impl Prepared {
         };
         let digest = digest.map(|digest| format!("({})", &digest[..digest.len().min(8)]));
         version.into_iter().chain(digest.as_deref()).collect::<Vec<_>>().join(" ")
+    }
+
+    /// The files in the directories that a user's system file names. They are read once, because runs
+    /// may write there.
+    fn tree_digests(&self) -> &BTreeMap<PathBuf, String> {
+        self.built.cache.trees.get_or_init(|| {
+            let (system, mut all) = (&self.built.system, BTreeMap::new());
+            let filled = |text: &String| system::fill(text, &self.built.places).ok();
+            let written = Vec::from_iter(system.outside_paths.iter().filter_map(filled));
+            for root in self.snapshot().paths().filter(|it| it.is_dir()) {
+                all.extend(trees::digests(root, |file| {
+                    !written.iter().any(|it| file.starts_with(it))
+                }));
+            }
+
+            // A search path, such as PYTHONPATH, may name a whole checkout.
+            let is_own =
+                !system::built_in_names().contains(&system::without_version(self.system_name()));
+            let declared = system
+                .env
+                .iter()
+                .chain(system.all_roles().flat_map(|it| &it.env))
+                .filter(|_| is_own);
+            let variables = declared.chain(&system.scenario_env).filter(|_| !system.has_images());
+            let lists = variables.filter(|(name, _)| {
+                *name != "PATH" && (name.ends_with("PATH") || name.ends_with("LIB"))
+            });
+            for list in
+                lists.filter_map(|(_, list)| filled(list)).chain(self.binary().map(str::to_owned))
+            {
+                let roots = list.split(':').map(|it| Path::new(it.trim_end_matches('*')));
+                for root in roots.filter(|it| it.is_absolute() && it.is_dir()) {
+                    all.extend(trees::digests(root, trees::is_library));
+                }
+            }
+
+            self.system_files().iter().for_each(|it| _ = all.remove(it));
+            all
+        })
     }
 
     /// The size and modification time of the system's files. While these are unchanged, so is the

@@ -23,6 +23,7 @@ mod plan;
 mod prepared;
 mod profile;
 mod recorded;
+mod same_image;
 mod service_names;
 mod setup;
 mod surroundings;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::host::machine;
 use crate::judge::signature::Signature;
 use crate::system::KnownBug;
-use crate::triage::known::{Day, Known};
+use crate::triage::known::{BLANK_REASON, Day, Known};
 use crate::triage::needs::Steps;
 
 /// The time until a suggested entry expires.
@@ -20,11 +20,17 @@ pub fn read(path: Option<&Path>) -> Result<Known, String> {
     let Some(path) = path else { return Ok(Known::default()) };
     let text = std::fs::read_to_string(path)
         .map_err(|error| format!("{}: {error}", results::shown(path)))?;
-    Known::parse(&text, path)
+    let known = Known::parse(&text, path)?;
+    Ok(Known { path: path.canonicalize().ok(), text, ..known })
 }
 
 pub fn today() -> Day {
     Day::of(machine::unix_ns() / 1_000_000)
+}
+
+/// The last day of an entry that is written at this time.
+pub fn expiry(now_unix_ms: u64) -> Day {
+    Day::of(now_unix_ms + ACCEPTED_FOR.as_millis() as u64)
 }
 
 /// A suggested `[[failure]]`.
@@ -35,8 +41,6 @@ pub struct Suggestion {
     pub may_violate: Vec<String>,
     pub contains: String,
     pub needs: Steps,
-    /// Whether shrinking ran out of time, so that fewer steps may do.
-    pub is_tentative: bool,
     /// Whether an existing entry with its signature has all its needs.
     pub is_broader: bool,
     pub reason: Option<String>,
@@ -62,9 +66,6 @@ impl Suggestion {
             lines.push(format!("contains = {}", toml(&self.contains)));
         }
 
-        if self.is_tentative && !self.needs.is_empty() {
-            lines.push("# Shrinking ran out of time, so it may need less.".to_owned());
-        }
         let lists = [
             ("may_violate", &self.may_violate),
             ("needs.faults", &self.needs.faults),
@@ -74,8 +75,8 @@ impl Suggestion {
             lines.push(format!("{key} = [{}]", Vec::from_iter(list.iter().map(toml)).join(", ")));
         }
 
-        let reason = toml(&self.reason.as_deref().unwrap_or("where it is being fixed"));
-        let until = Day::of(now_unix_ms + ACCEPTED_FOR.as_millis() as u64);
+        let reason = toml(&self.reason.as_deref().unwrap_or(BLANK_REASON));
+        let until = expiry(now_unix_ms);
         format!("{}\nreason = {reason}\nuntil = {until}\n", lines.join("\n"))
     }
 }

@@ -15,9 +15,9 @@ use results::{Error, RunDir, RunVerdict, Settings, Span, exit_code};
 use serde::Serialize;
 use workloads::random::Stream;
 
-use super::executor;
 use super::findings::{Observed, observe};
 use super::launcher::{Launcher, violations};
+use super::repetition::Repetition;
 use super::roles::{Casting, unpin_site};
 use super::undecided::Problem;
 use crate::judge::causes::{causes, every_cause};
@@ -112,17 +112,15 @@ impl Variations {
         launcher: &Launcher<'_>,
         mut goes_on: impl FnMut(&VariationResults) -> bool,
     ) -> VariationResults {
-        let is_parallel = launcher.prepared.backend().is_deterministic();
-        let workers = if is_parallel { workers } else { 1 };
         // Under another seed, a drawn stall may never fire. A site that the scenario scripts must.
         let launcher = Launcher { optional_sites: !scripts_sites(&self.base), ..*launcher };
 
-        let run = |number| {
+        let scenarios = numbers.map(|number| {
             let Variation { kind, scenario } = self.get(number);
-            (number, kind, scenario.seed, launcher.run(&scenario))
-        };
-        let numbers = numbers.take_while(|_| !(launcher.should_stop)());
-        executor::for_each(numbers, workers, run, |(number, kind, seed, finished)| {
+            ((number, kind, scenario.seed), scenario)
+        });
+
+        Repetition { launcher, workers }.each(scenarios, Some, |(number, kind, seed), finished| {
             let Some(finished) = finished else {
                 results.undecide(exit_code::USAGE, "the run could not be started".to_owned());
                 return false;

@@ -1,6 +1,6 @@
 //! Decides whether a change introduced a failure, from runs of one scenario on both builds.
 //!
-//! The rule is a sequential probability ratio test (Wald, "Sequential Tests of Statistical
+//! Only blame needs statistics. Its rule is a sequential probability ratio test (Wald, "Sequential Tests of Statistical
 //! Hypotheses", 1945) on the build of each failed run. If the rates are equal, half of the failures
 //! are the candidate's; under the alternative, nine of ten are. Its error bounds hold however often
 //! the result is inspected.
@@ -11,7 +11,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::pair::{Pair, Symptom};
 use super::statistics::Rate;
 
 /// The factors by which successive trials stretch the scenario's times. Shrinking against a base
@@ -27,17 +26,43 @@ const BLATANT: [f64; 2] = [0.85, 0.02];
 /// n² times as much, which bounds any false accusation by π² / 6 × (1/190 + 1/400) = 1.3 %.
 const TO_BLAME: f64 = 190.0;
 const TO_BLAME_BLATANT: f64 = 400.0;
-/// The inverse ratio that shows similar rates.
-const TO_EXCUSE: f64 = 20.0;
 /// The factor by which they rise while more runs are cheap.
 const MARGIN: f64 = 300.0;
-/// Rates are not similar if the candidate's is twice the base's, or significantly above this multiple.
-const NEGLIGIBLE_RISE: f64 = 1.25;
-const SIGNIFICANCE: f64 = 0.05;
+/// The base fails comparably if it has this share of the candidate's failures, and at least so many.
+const COMPARABLE: f64 = 0.8;
+const FAILURES_MIN: u32 = 3;
 /// A base that fails this often can pass a seed only by luck.
 const CERTAIN: f64 = 0.85;
 
-/// Ordered by severity.
+/// The trials after which a difference that depends on the pace is left for good.
+const TIMING_TRIALS: u32 = 64;
+
+/// What the evidence says about a failure, by severity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Standing {
+    InBase,
+    /// The base lacked it once, and nothing else points to the change.
+    Doubt,
+    /// The base had no fair chance to show it.
+    Uncompared,
+    Lead,
+    Introduced,
+}
+
+impl std::fmt::Display for Standing {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Standing::InBase => "already in the base",
+            Standing::Doubt => "doubt",
+            Standing::Uncompared => "not compared",
+            Standing::Lead => "lead",
+            Standing::Introduced => "introduced",
+        })
+    }
+}
+
+/// A standing as its default exit code tells it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Attribution {
@@ -47,13 +72,46 @@ pub enum Attribution {
     Introduced,
 }
 
-impl std::fmt::Display for Attribution {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Attribution::InBase => "already in the base",
-            Attribution::Undecided => "undecided",
-            Attribution::Introduced => "introduced",
-        })
+impl From<Standing> for Attribution {
+    fn from(standing: Standing) -> Attribution {
+        match standing {
+            Standing::InBase => Attribution::InBase,
+            Standing::Doubt | Standing::Uncompared | Standing::Lead => Attribution::Undecided,
+            Standing::Introduced => Attribution::Introduced,
+        }
+    }
+}
+
+/// The failures of two builds that had equal chances.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Score {
+    pub candidate: u32,
+    pub base: u32,
+}
+
+impl Score {
+    /// Three to none, six to one, nine to two, and in the long run two to one.
+    pub fn is_lead(self) -> bool {
+        let base = u64::from(self.base);
+        u64::from(self.candidate) >= (3 * base + 3).min(2 * base + 6)
+    }
+
+    fn is_comparable(self) -> bool {
+        f64::from(self.base) >= COMPARABLE * f64::from(self.candidate)
+    }
+
+    /// The logarithm of the likelihood ratio for blame.
+    pub fn evidence(self) -> f64 {
+        f64::from(self.candidate) * (2.0 * SHARE).ln()
+            + f64::from(self.base) * (2.0 * (1.0 - SHARE)).ln()
+    }
+
+    #[must_use]
+    pub fn and(self, other: Score) -> Score {
+        Score {
+            candidate: self.candidate.saturating_add(other.candidate),
+            base: self.base.saturating_add(other.base),
+        }
     }
 }
 
@@ -64,17 +122,33 @@ pub struct Rates {
     pub base: Rate,
 }
 
+/// What a failure of the base in a scenario says about the suspected finding. In a large scenario, a
+/// frequent open bug with the same signature makes any two builds fail alike.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Focus {
+    #[default]
+    None,
+    /// The base must show the finding itself.
+    Finding,
+    /// Shrinking has finished, so the signature suffices.
+    Minimal,
+    /// Both builds have the finding itself in a part of the scenario. The rest may still widen it.
+    SharedPart,
+}
+
 /// The trials of one scenario. Each runs a fresh seed on both builds.
 #[derive(Clone, Debug, Default)]
 pub struct Trials {
+    pub count: u32,
+    /// The runs with the suspected finding itself. All else counts its signature.
+    pub exact: Score,
+    focus: Focus,
     /// The trials in which both runs were conclusive, by pace.
     by_pace: [Rates; PACES.len()],
-    /// The runs whose counterpart was not. Their failures count only against a decision.
+    /// The runs whose counterpart was not. Their failures never support blame.
     unpaired: Rates,
-    /// The trials in which both builds failed.
-    both: u32,
-    /// Whether only the candidate failed under the scenario's own seed.
-    was_one_sided: bool,
+    /// Whether the base has failed a trial that the candidate passed.
+    has_base_failed_alone: bool,
 }
 
 /// How much evidence a decision needs.
@@ -84,34 +158,29 @@ pub struct Standard {
     pub ordinal: u32,
     /// Whether more trials cost little.
     pub is_cheap: bool,
-    /// Whether a failure of the base in this scenario stands for the suspected finding. In a large
-    /// scenario, a frequent open bug with the same signature makes any two rates similar.
-    pub is_specific: bool,
 }
 
 /// Why trials decide nothing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[serde(rename_all = "kebab-case")]
 pub enum Open {
-    #[error("too few runs have failed to compare the rates")]
+    #[error("no time was left to examine it")]
+    Unexamined,
+    #[error("it did not recur")]
+    NoRecurrence,
+    #[error("the trials neither blame the change nor show that the base fails comparably")]
     FewFailures,
-    #[error("the candidate fails more often, but not enough to rule out an open bug")]
-    SlightRise,
-    #[error("the rates are similar, but where the builds disagree, it is the candidate that fails")]
-    OneSided,
+    #[error("the base fails comparably, but perhaps from another bug with this signature")]
+    Unspecific,
+    #[error("the base has it in a part of the run, but the change may have widened it")]
+    SharedPart,
     #[error("the difference depends on the timing of the steps, as after a changed timeout")]
     Timing,
-    #[error(
-        "both builds fail at similar rates, but the base rarely or never has this very finding"
-    )]
-    Unspecific,
+    #[error("the base shows nothing")]
+    NoBase,
 }
 
-/// The logarithm of the likelihood ratio, given the failures of each build.
-fn evidence(candidate: u32, base: u32) -> f64 {
-    f64::from(candidate) * (2.0 * SHARE).ln() + f64::from(base) * (2.0 * (1.0 - SHARE)).ln()
-}
-
-/// The same for the second test.
+/// [`Score::evidence`] for the second test.
 fn blatant_evidence(candidate: Rate, base: Rate) -> f64 {
     let mean = f64::midpoint(BLATANT[0], BLATANT[1]);
     let of = |Rate { failed, runs }, rate: f64| {
@@ -122,8 +191,8 @@ fn blatant_evidence(candidate: Rate, base: Rate) -> f64 {
 }
 
 impl Trials {
-    pub fn after(was_one_sided: bool) -> Trials {
-        Trials { was_one_sided, ..Trials::default() }
+    pub fn new(focus: Focus) -> Trials {
+        Trials { focus, ..Trials::default() }
     }
 
     /// Adds whether each run of the trial with this number failed; `None` if it was inconclusive.
@@ -134,13 +203,8 @@ impl Trials {
         };
         candidate.into_iter().for_each(|it| rates.candidate.add(it));
         base.into_iter().for_each(|it| rates.base.add(it));
-        self.both += u32::from(candidate.zip(base) == Some((true, true)));
-    }
-
-    /// Adds whether each run of a trial has the very finding that the base lacked in the `first` pair.
-    pub fn add_finding(&mut self, number: usize, first: &Pair, symptom: &Symptom, trial: &Pair) {
-        let has = |side| Some(first.is_closed_by(symptom, side));
-        self.add(number, has(&trial.candidate), has(&trial.base));
+        self.has_base_failed_alone |= candidate.zip(base) == Some((false, true));
+        self.count += 1;
     }
 
     pub fn rates(&self) -> Rates {
@@ -150,50 +214,81 @@ impl Trials {
         })
     }
 
-    pub fn leans_to_blame(&self) -> bool {
-        let Rates { candidate, base } = self.rates();
-        evidence(candidate.failed, base.failed) > 0.0
-    }
-
-    /// Whether the builds disagree in both directions, as they do after a change that only moves the
-    /// schedule. A second bug beside a frequent one hardly raises the rate, but never spares the candidate.
-    fn is_symmetric(&self) -> bool {
-        let Rates { candidate, base } = self.rates();
-        let own_seed = u32::from(self.was_one_sided && base.share() < CERTAIN);
-        own_seed + candidate.failed - self.both <= 2 * (base.failed - self.both)
+    pub fn score(&self) -> Score {
+        let of = |it: Rates| Score { candidate: it.candidate.failed, base: it.base.failed };
+        of(self.rates()).and(of(self.unpaired))
     }
 
     /// [`Attribution::Introduced`] or [`Attribution::InBase`].
     pub fn decide(&self, standard: Standard) -> Result<Attribution, Open> {
-        let Rates { candidate, base } = self.rates();
-        let margin = if standard.is_cheap { MARGIN } else { 1.0 };
-
-        let factor = margin * f64::from(standard.ordinal).powi(2);
-        let unpaired = self.unpaired.base.failed;
-        let against = base.and(Rate { failed: unpaired, runs: unpaired });
-        let is_significant = evidence(candidate.failed, against.failed) >= (TO_BLAME * factor).ln()
-            || blatant_evidence(candidate, against) >= (TO_BLAME_BLATANT * factor).ln();
-        if is_significant {
-            let is_matched = |it: &Rates| it.base.share() * NEGLIGIBLE_RISE >= candidate.share();
-            let is_narrow = self.by_pace.iter().filter(|it| it.candidate.failed > 0).count() < 2;
-            return match is_narrow || self.by_pace.iter().any(is_matched) {
-                true => Err(Open::Timing),
-                false => Ok(Attribution::Introduced),
+        if self.is_significant(standard) {
+            return if self.depends_on_pace() {
+                Err(Open::Timing)
+            } else {
+                Ok(Attribution::Introduced)
             };
         }
 
-        let failed = candidate.failed + self.unpaired.candidate.failed;
-        let has_risen = candidate.share() > NEGLIGIBLE_RISE * base.share()
-            && candidate.chance_above(base) < SIGNIFICANCE;
-        let is_similar = evidence(failed, base.failed) <= -(TO_EXCUSE * margin).ln()
-            && (1..2 * base.failed).contains(&failed);
-        match is_similar {
-            _ if has_risen && base.failed > 0 => Err(Open::SlightRise),
-            true if !self.is_symmetric() => Err(Open::OneSided),
-            true if standard.is_specific => Ok(Attribution::InBase),
-            true => Err(Open::Unspecific),
-            false => Err(Open::FewFailures),
+        let (score, base) = (self.score(), self.rates().base);
+        if base.runs + self.unpaired.base.runs == 0 && self.unpaired.candidate.runs >= FAILURES_MIN
+        {
+            return Err(Open::NoBase);
         }
+
+        let enough = if standard.is_cheap { 3 * FAILURES_MIN } else { FAILURES_MIN };
+        if self.focus == Focus::SharedPart {
+            // Passes on both builds show less than failures on both.
+            let enough = if score.base == 0 { 2 * enough } else { enough };
+            let is_no_wider =
+                base.runs >= enough && score.is_comparable() && self.exact.is_comparable();
+            return if is_no_wider { Ok(Attribution::InBase) } else { Err(Open::SharedPart) };
+        }
+        if score.candidate == 0 {
+            return Err(if self.count == 0 { Open::Unexamined } else { Open::NoRecurrence });
+        }
+        if score.base < enough || !score.is_comparable() {
+            return Err(Open::FewFailures);
+        }
+
+        // A second bug beside a frequent one hardly raises the rate. But unlike a moved schedule, it
+        // never spares the candidate.
+        let was_chance = self.has_base_failed_alone || base.share() >= CERTAIN;
+        let is_same_bug = match self.focus {
+            Focus::Minimal => self.exact.evidence() <= 0.0,
+            Focus::Finding => self.exact.base > 1 && self.exact.is_comparable(),
+            Focus::None | Focus::SharedPart => false,
+        };
+        if was_chance && is_same_bug { Ok(Attribution::InBase) } else { Err(Open::Unspecific) }
+    }
+
+    /// Whether to run another trial now. A doubt is left after `patience` passes of the candidate.
+    pub fn goes_on(&self, standard: Standard, patience: u32) -> bool {
+        let score = self.score();
+        match self.decide(standard) {
+            Ok(_) => false,
+            Err(Open::Timing) => self.count < TIMING_TRIALS,
+            Err(Open::NoBase | Open::Unspecific) => self.count < patience / 2,
+            Err(_) if score.is_lead() => true,
+            Err(_) => self.count - score.candidate < patience && self.count < 2 * patience,
+        }
+    }
+
+    fn is_significant(&self, standard: Standard) -> bool {
+        let margin = if standard.is_cheap { MARGIN } else { 1.0 };
+        let factor = margin * f64::from(standard.ordinal).powi(2);
+
+        let (Rates { candidate, base }, unpaired) = (self.rates(), self.unpaired.base.failed);
+        let base = base.and(Rate { failed: unpaired, runs: unpaired });
+        let score = Score { candidate: candidate.failed, base: base.failed };
+        score.evidence() >= (TO_BLAME * factor).ln()
+            || blatant_evidence(candidate, base) >= (TO_BLAME_BLATANT * factor).ln()
+    }
+
+    /// Whether the candidate fails at only one pace, or the base fails comparably at some pace.
+    fn depends_on_pace(&self) -> bool {
+        let comparable = COMPARABLE * self.rates().candidate.share();
+        self.by_pace.iter().filter(|it| it.candidate.failed > 0).count() < 2
+            || self.by_pace.iter().any(|it| it.base.share() >= comparable)
     }
 }
 
@@ -204,42 +299,54 @@ mod tests {
     use super::Attribution::{InBase, Introduced};
     use super::*;
 
-    const FIRST: Standard = Standard { ordinal: 1, is_cheap: false, is_specific: true };
+    const FIRST: Standard = Standard { ordinal: 1, is_cheap: false };
 
-    /// The first decision within 100 trials and their number, given the results at each pace.
-    fn decision(
+    /// The decision when the trials are left, and their number, given the results at each pace.
+    fn visit(
         standard: Standard,
+        focus: Focus,
+        patience: u32,
         mut trial: impl FnMut(f64) -> [Option<bool>; 2],
-    ) -> Result<(Attribution, usize), Open> {
-        let mut trials = Trials::default();
-        let decided = (0..100).find_map(|number| {
+    ) -> (Result<Attribution, Open>, u32) {
+        let mut trials = Trials::new(focus);
+        while trials.goes_on(standard, patience) && trials.count < 2_000 {
+            let number = trials.count as usize;
             let [candidate, base] = trial(PACES[number % PACES.len()]);
             trials.add(number, candidate, base);
-            Some((trials.decide(standard).ok()?, number + 1))
-        });
-        decided.ok_or_else(|| trials.decide(standard).unwrap_err())
+        }
+        (trials.decide(standard), trials.count)
     }
 
     #[test]
-    fn a_decision_needs_failures_and_conclusive_runs_of_the_other_build() {
+    fn a_suspicion_is_left_as_soon_as_it_is_blamed_matched_or_absent() {
+        use Focus::{Finding, Minimal, SharedPart};
         let (fails, passes) = (Some(true), Some(false));
-        for (standard, results, expected) in [
-            (FIRST, [fails, passes], Ok((Introduced, 5))),
-            (Standard { ordinal: 10, ..FIRST }, [fails, passes], Ok((Introduced, 9))),
-            (FIRST, [fails, fails], Ok((InBase, 3))),
-            (Standard { is_cheap: true, ..FIRST }, [fails, fails], Ok((InBase, 9))),
-            (Standard { is_specific: false, ..FIRST }, [fails, fails], Err(Open::Unspecific)),
-            (FIRST, [passes, passes], Err(Open::FewFailures)),
-            (FIRST, [fails, None], Err(Open::FewFailures)),
-            (FIRST, [None, fails], Err(Open::FewFailures)),
+        for (standard, focus, results, expected) in [
+            (FIRST, Minimal, [fails, passes], (Ok(Introduced), 5)),
+            (Standard { ordinal: 10, ..FIRST }, Minimal, [fails, passes], (Ok(Introduced), 9)),
+            (FIRST, Minimal, [fails, fails], (Ok(InBase), 3)),
+            (Standard { is_cheap: true, ..FIRST }, Minimal, [fails, fails], (Ok(InBase), 9)),
+            (FIRST, Finding, [fails, fails], (Err(Open::Unspecific), 3)),
+            (FIRST, Minimal, [passes, passes], (Err(Open::NoRecurrence), 6)),
+            (FIRST, Minimal, [passes, fails], (Err(Open::NoRecurrence), 6)),
+            (FIRST, Minimal, [fails, None], (Err(Open::NoBase), 3)),
+            (FIRST, SharedPart, [passes, passes], (Ok(InBase), 6)),
+            (FIRST, SharedPart, [fails, passes], (Ok(Introduced), 5)),
         ] {
-            assert_eq!(decision(standard, |_| results), expected, "{results:?}");
+            assert_eq!(visit(standard, focus, 6, |_| results), expected, "{focus:?} {results:?}");
         }
     }
 
     #[test]
+    fn a_lead_outlasts_any_number_of_passes() {
+        let mut failures = (0..).map(|number| number < 3 || number % 21 == 0);
+        let (decision, count) = visit(FIRST, Focus::None, 6, |_| [failures.next(), Some(false)]);
+        assert_eq!((decision, count), (Ok(Introduced), 127));
+    }
+
+    #[test]
     fn a_second_bug_beside_a_frequent_one_is_not_excused() {
-        let mut trials = Trials::after(true);
+        let mut trials = Trials::new(Focus::Minimal);
         for number in 0..40 {
             let has_open_bug = number % 2 == 1;
             trials.add(number, Some(has_open_bug || number == 20), Some(has_open_bug));
@@ -249,23 +356,25 @@ mod tests {
 
     #[test]
     fn a_timeout_that_moved_is_not_blamed() {
-        assert_eq!(decision(FIRST, |pace| [pace > 0.8, pace > 2.0].map(Some)), Err(Open::Timing));
-        assert_eq!(decision(FIRST, |pace| [pace > 2.0, false].map(Some)), Err(Open::Timing));
+        for (candidate, base) in [(0.8, 2.0), (2.0, 9.0)] {
+            let trial = |pace| [pace > candidate, pace > base].map(Some);
+            assert_eq!(visit(FIRST, Focus::Minimal, 96, trial).0, Err(Open::Timing));
+        }
     }
 
     #[test]
     fn wrong_decisions_stay_within_their_bounds() {
         let mut draw = Stream::new(1, "attribution").at(0);
         let mut per_mille = |rates: [f64; 2], wanted| {
-            let all =
-                (0..1_000).map(|_| decision(FIRST, |_| rates.map(|it| Some(draw.chance(it)))));
-            all.flatten().filter(|(found, _)| *found == wanted).count()
+            let mut trial = |_| rates.map(|it| Some(draw.chance(it)));
+            (0..1_000)
+                .filter(|_| visit(FIRST, Focus::Minimal, 96, &mut trial).0 == Ok(wanted))
+                .count()
         };
-
         for rate in [0.1, 0.45, 0.9] {
             assert!(per_mille([rate, rate], Introduced) <= 7, "{rate}");
-            assert!(per_mille([rate, rate], InBase) >= 850, "{rate}");
-            assert!(per_mille([rate, rate / 9.0], InBase) <= 50, "{rate}");
+            assert!(per_mille([rate, rate], InBase) >= 800, "{rate}");
+            assert!(per_mille([rate, rate / 9.0], InBase) <= 25, "{rate}");
             assert_eq!(per_mille([rate, 0.0], InBase), 0, "{rate}");
         }
         assert_eq!(per_mille([0.3, 0.0], Introduced), 1_000);

@@ -1,4 +1,4 @@
-//! Compares a soak with the earlier ones: which failures are new, recurring, worse or gone.
+//! Compares a soak with the earlier ones: which failures are new, recurring, worse, gone or back.
 
 mod baseline;
 #[cfg(test)]
@@ -9,11 +9,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 use super::finding::{Cause, Failure};
-use super::memory::{Memory, Sighting, Since, Soak, Track};
-use super::night::{Example, Night, Source};
+use super::memory::{Count, Course, Memory, Sighting, Since, Soak, Track};
+use super::night::{Example, Night, RunKind, Source};
 use super::recurrence::{Presence, Recurrence};
 use super::statistics::Rate;
-use super::trial::{Role, Sample, Target, Wanted};
+use super::trial::{Role, Sample, Wanted};
 use crate::judge::LOG_ALARMS;
 use crate::judge::signature::{RACE, Signature};
 pub use baseline::Objection;
@@ -21,6 +21,9 @@ pub use baseline::Objection;
 /// A failure is forgotten after this many soaks without it. One that occurred once needs the passes
 /// of about 40 equal soaks.
 const UNSEEN_MAX: u32 = 60;
+/// If several bugs share a signature, its rate is that of the most frequent. The others get this many
+/// soaks to show before it is gone.
+const SEVERAL_BUGS_SOAKS: u32 = 14;
 const FAILURES_MAX: usize = 500;
 const BUILDS_MAX: usize = 100;
 /// Two rates of a failure are pooled, unless they differ at this significance.
@@ -31,6 +34,7 @@ const POOLING: f64 = 0.01;
 #[serde(into = "&str")]
 pub enum Status {
     New,
+    Back,
     Worse,
     Recurring,
     NotSeen,
@@ -41,6 +45,7 @@ impl From<Status> for &'static str {
     fn from(status: Status) -> &'static str {
         match status {
             Status::New => "new",
+            Status::Back => "back",
             Status::Worse => "worse",
             Status::Recurring => "recurring",
             Status::NotSeen => "not seen",
@@ -55,35 +60,29 @@ pub struct Absence {
     pub failure: Failure,
     /// It includes this soak's runs.
     pub track: Track,
-    /// `None` if no run of this soak is comparable.
+    /// `None` if it was gone before, or if no run of this soak is comparable.
     pub recurrence: Option<Recurrence>,
 }
 
 impl Absence {
     pub fn status(&self) -> Status {
-        match self.recurrence.map(|it| it.presence) {
-            Some(Presence::Gone) => Status::Gone,
-            _ => Status::NotSeen,
-        }
+        if self.track.course.is_gone { Status::Gone } else { Status::NotSeen }
     }
 }
 
-pub struct Comparison {
-    /// `None` without an earlier soak.
-    earlier: Option<BTreeMap<Failure, Track>>,
+pub struct Comparison<'a> {
+    night: &'a Night,
+    earlier: BTreeMap<Failure, Track>,
     /// One for each row that this soak lacks: the failure that is furthest from being gone.
     pub absent: Vec<Absence>,
     /// For the next soak.
     pub memory: Memory,
 }
 
-impl Comparison {
-    /// The earlier failure that a row continues. An accepted one is no precedent for a rejected one.
+impl Comparison<'_> {
+    /// The earlier failure that a row continues.
     pub fn precedent(&self, signature: &Signature, is_known: bool) -> Option<&Track> {
-        let mut all = self.earlier.iter().flatten();
-        let (_, track) =
-            all.find(|(it, _)| it.signature == *signature && (is_known || !it.is_known()))?;
-        Some(track)
+        self.earlier.get(&self.night.of_row(signature, is_known)?)
     }
 
     /// The status of a row that this soak has; `None` without an earlier soak.
@@ -95,34 +94,41 @@ impl Comparison {
     ) -> Option<Status> {
         match (objection, self.precedent(signature, is_known)) {
             (Some(Objection::Worse { .. }), _) => Some(Status::Worse),
+            (Some(Objection::Back { .. }), _) => Some(Status::Back),
+            (_, Some(track)) if track.course.is_gone => Some(Status::Back),
             (_, Some(_)) => Some(Status::Recurring),
-            (_, None) => self.earlier.as_ref().map(|_| Status::New),
+            (_, None) => self.night.earlier.as_ref().map(|_| Status::New),
         }
     }
 }
 
 impl Night {
-    pub fn compare(&self) -> Comparison {
+    pub fn compare(&self) -> Comparison<'_> {
         let earlier = self.tracks();
-        let unseen = earlier.iter().filter(|(it, _)| !self.examples.contains_key(it));
+        let tonight = BTreeSet::from_iter(self.examples.values().map(|it| self.tracked(it)));
+        let unseen = earlier.iter().filter(|(it, _)| !tonight.contains(it));
         let mut absent =
             Vec::from_iter(unseen.map(|(failure, track)| self.absence(failure, track)));
 
-        let seen =
-            self.examples.iter().map(|(it, example)| self.sighted(it, example, earlier.get(it)));
-        let open =
-            absent.iter().filter(|it| it.status() != Status::Gone).map(|it| it.track.clone());
-        let memory = self.remember(seen.chain(open.filter(|it| it.since.soaks < UNSEEN_MAX)));
+        // An entry that outlives its bug would accept its return, however late.
+        let has_stale_entry = |it: &Absence| it.status() == Status::Gone && it.failure.is_known();
+        let seen = tonight.iter().filter_map(|it| self.sighted(it, earlier.get(it)));
+        let kept =
+            absent.iter().filter(|it| it.track.since.soaks < UNSEEN_MAX || has_stale_entry(it));
+        let memory = self.remember(seen.chain(kept.map(|it| it.track.clone())));
 
+        absent.retain(|it| !earlier[&it.failure].course.is_gone || has_stale_entry(it));
         absent.retain(|it| !self.has_row(&it.failure));
         absent.sort_by_key(|it| (it.failure.signature.clone(), it.failure.is_known(), it.status()));
         absent.dedup_by(|later, first| later.failure.shares_row(&first.failure));
-        Comparison { earlier: self.earlier.as_ref().map(|_| earlier), absent, memory }
+        Comparison { night: self, earlier, absent, memory }
     }
 
-    /// Whether this soak had the failure, or one that reports do not tell from it.
+    /// Whether this soak had a tracked failure, or one that reports do not tell from it.
     pub fn has_row(&self, failure: &Failure) -> bool {
-        self.examples.keys().any(|it| it.shares_row(failure))
+        let mut named =
+            self.examples.values().filter(|it| it.finding.signature == failure.signature);
+        named.any(|it| self.tracked(it).shares_row(failure))
     }
 
     /// The earlier failures, under today's entries and source lines.
@@ -137,13 +143,7 @@ impl Night {
                 track.finding = Cause { steps: track.finding.steps, ..renamed.clone() };
             }
 
-            if track.lacks_steps {
-                let entries = self.known.naming(&track.finding, &cell.name);
-                let steps = entries.flat_map(|(_, it)| it.needs.iter()).collect();
-                track.finding.steps = steps;
-            }
-
-            let failure = self.known.identify(&track.finding, &cell.name);
+            let failure = self.known.track(&track.finding, &cell.name);
             let merged = all.remove(&failure).into_iter().fold(track, merge);
             all.insert(failure, merged);
         }
@@ -192,7 +192,17 @@ impl Night {
     pub fn absence(&self, failure: &Failure, track: &Track) -> Absence {
         let mut track = track.clone();
         track.since.soaks = track.since.soaks.saturating_add(1);
-        let recurrence = self.is_comparable(&track).then(|| self.add_passes(failure, &mut track));
+        let is_open = !track.course.is_gone && self.is_comparable(&track);
+        let mut recurrence = is_open.then(|| self.add_passes(failure, &mut track));
+
+        if let Some(it) = recurrence.as_mut().filter(|it| it.presence == Presence::Gone) {
+            let has_several_bugs =
+                track.course.has_several_bugs || self.known.has_several_bugs(failure);
+            match has_several_bugs && track.since.soaks < SEVERAL_BUGS_SOAKS {
+                true => it.presence = Presence::Undecided,
+                false => track.course.is_gone = true,
+            }
+        }
         Absence { failure: failure.clone(), track, recurrence }
     }
 
@@ -217,11 +227,7 @@ impl Night {
         let older = self.earlier.iter().flat_map(|it| &it.first_seen);
         let older =
             older.filter(|(_, time)| **time <= seen.began_unix_ms).map(|(it, _)| it.clone());
-        let wanted = Wanted {
-            target: Target::Exactly(failure.clone()),
-            companions: older.collect(),
-            ..Wanted::default()
-        };
+        let wanted = Wanted { companions: older.collect(), ..Wanted::exactly(failure.clone()) };
         let tonight = wanted.sample(&self.runs(|kind, run| match (kind.source, run) {
             _ if kind.cell != seen.cell => None,
             (_, Some(run)) if run.origin == seen.origin => Some(Role::OwnSeed),
@@ -270,42 +276,52 @@ impl Night {
     }
 
     fn soak(&self) -> Soak {
+        let last = self.earlier.iter().flat_map(|it| &it.soaks).map(|it| it.number).max();
         Soak {
             began_unix_ms: self.setting.began_unix_ms,
             first_seed: self.setting.first_seed,
             seeds: self.seeds,
+            number: last.unwrap_or(0).saturating_add(1),
+            runs: self.counts.iter().filter(|(it, _)| is_planned(it)).map(|(_, runs)| runs).sum(),
         }
     }
 
     /// Its rate in a cell's random runs. Undecided runs count as passes, which errs towards more passes
     /// being needed.
     fn rate_of(&self, failure: &Failure, cell: usize) -> Rate {
-        let random =
-            self.counts.iter().filter(|(it, _)| it.cell == cell && it.source == Source::Random);
-        let rates = random.map(|(it, &runs)| Rate {
-            failed: runs * u32::from(it.observation.failures.contains(failure)),
-            runs,
+        self.rate_among(failure, |it| it.cell == cell && it.source == Source::Random)
+    }
+
+    fn rate_among(&self, failure: &Failure, is_counted: impl Fn(&RunKind) -> bool) -> Rate {
+        let parts = self.parts(failure);
+        let rates = self.counts.iter().filter(|(it, _)| is_counted(it)).map(|(it, &runs)| {
+            let has_failed = it.observation.failures.iter().any(|it| parts.contains_key(it));
+            Rate { failed: runs * u32::from(has_failed), runs }
         });
         rates.fold(Rate::default(), Rate::and)
     }
 
     /// The track of a failure that this soak had.
-    fn sighted(
-        &self,
-        failure: &Failure,
-        Example { finding, run }: &Example,
-        earlier: Option<&Track>,
-    ) -> Track {
+    fn sighted(&self, failure: &Failure, earlier: Option<&Track>) -> Option<Track> {
+        let parts = self.parts(failure);
+        let Example { finding, run } =
+            parts.values().min_by_key(|it| (it.run.kind.source, it.run.number))?;
+
+        // The passes after a fix say nothing about the rate of a failure that is back.
         let cell = run.kind.cell;
         let tonight = self.rate_of(failure, cell);
-        let rate = match earlier.filter(|it| it.seen.cell == cell && self.is_comparable(it)) {
+        let rate = match earlier
+            .filter(|it| it.seen.cell == cell && !it.course.is_gone && self.is_comparable(it))
+        {
             Some(Track { seen, since, .. }) => {
                 pooled(seen.rate(), tonight.and(Rate { failed: 0, runs: since.runs }))
             }
             None => tonight,
         };
 
-        let failed = self.kinds().filter(|(it, _)| it.observation.failures.contains(failure));
+        let failed = self
+            .kinds()
+            .filter(|(it, _)| it.observation.failures.iter().any(|it| parts.contains_key(it)));
         let older = earlier.into_iter().flat_map(|it| &it.seen.systems).take(BUILDS_MAX);
         let seen = Sighting {
             began_unix_ms: self.setting.began_unix_ms,
@@ -330,7 +346,26 @@ impl Night {
             ..finding.clone()
         };
         let looks = earlier.map_or(1, |it| it.looks.saturating_add(1));
-        Track { finding, lacks_steps: false, seen, looks, since: Since::default() }
+        Some(Track {
+            finding,
+            seen,
+            looks,
+            since: Since::default(),
+            course: self.course(failure, earlier),
+        })
+    }
+
+    fn course(&self, failure: &Failure, earlier: Option<&Track>) -> Course {
+        let failed = self.rate_among(failure, is_planned).failed;
+        let tonight = Count { began_unix_ms: self.setting.began_unix_ms, failed };
+        let counts =
+            earlier.into_iter().flat_map(|it| &it.course.counts).rev().take(Memory::RECENT);
+        Course {
+            is_gone: false,
+            returns: self.next_returns(failure, earlier),
+            has_several_bugs: self.known.has_several_bugs(failure),
+            counts: counts.copied().chain([tonight]).collect(),
+        }
     }
 
     fn remember(&self, tracks: impl Iterator<Item = Track>) -> Memory {
@@ -364,6 +399,10 @@ impl Night {
     }
 }
 
+fn is_planned(kind: &RunKind) -> bool {
+    kind.source != Source::Experiment
+}
+
 /// Both rates together, or the lower one if they clearly differ: a frequent bug may have joined or
 /// left a rare one that looks the same.
 fn pooled(one: Rate, other: Rate) -> Rate {
@@ -385,6 +424,9 @@ fn merge(one: Track, other: Track) -> Track {
         (later.seen.failed, later.seen.runs) = (rival.failed, rival.runs);
     }
     later.seen.systems.extend(earlier.seen.systems);
+    later.course.is_gone &= earlier.course.is_gone;
+    later.course.returns = later.course.returns.max(earlier.course.returns);
+    later.course.counts.extend(earlier.course.counts);
     later.looks = later.looks.max(earlier.looks);
     later
 }

@@ -4,7 +4,7 @@
 //! failure stays without them, the old bug is not its cause. If it disappears, nothing follows,
 //! because any change moves the schedule.
 
-use super::needs::{Need, Steps};
+use super::needs::{Need, Steps, supplies};
 
 /// Whether one of these lists of needs explains a finding with these steps.
 pub fn is_explained(steps: &Steps, explanations: &[Steps]) -> bool {
@@ -14,7 +14,27 @@ pub fn is_explained(steps: &Steps, explanations: &[Steps]) -> bool {
 /// What to remove from a run so that no explanation applies, given the steps of its findings with
 /// one signature. Each explanation loses one need, since another bug may share the rest, and `turn`
 /// rotates that choice. `None` if some explanation cannot lose any.
-pub fn removal(findings: &[&Steps], explanations: &[Steps], turn: usize) -> Option<Steps> {
+///
+/// Some fault must remain, unless the run `may_be_calm`: a failure that needs none shows at once.
+pub fn removal(
+    findings: &[&Steps],
+    explanations: &[Steps],
+    turn: usize,
+    may_be_calm: bool,
+) -> Option<Steps> {
+    let turns = explanations.iter().map(|it| it.iter().count()).max().unwrap_or(0);
+    let mut choices = (turn..=turn + turns).filter_map(|it| choice(findings, explanations, it));
+    choices.find(|it| may_be_calm || !calms(findings, it))
+}
+
+/// Whether a removal takes every fault from the run of these findings.
+pub fn calms(findings: &[&Steps], without: &Steps) -> bool {
+    let mut faults = findings.iter().flat_map(|it| &it.faults).peekable();
+    faults.peek().is_some()
+        && faults.all(|fault| without.faults.iter().any(|need| supplies(fault, need)))
+}
+
+fn choice(findings: &[&Steps], explanations: &[Steps], turn: usize) -> Option<Steps> {
     let unexplained = findings.iter().find(|it| !is_explained(it, explanations));
     let target = unexplained.or(findings.first())?;
 
@@ -57,12 +77,14 @@ mod tests {
             (&[all], &["any restart, create, purge"], 1, Some("purge")),
             (&["stall"], &["any restart"], 0, Some("")),
             (&[all], &["any restart", ""], 0, None),
+            (&[all], &["any restart", "any delay"], 0, None),
+            (&["kill-one, create, purge"], &["any restart, purge"], 0, Some("purge")),
             (&["write"], &["write"], 0, None),
         ] {
             let [findings, explanations] =
                 [findings, explanations].map(|all| Vec::from_iter(all.iter().map(|it| steps(it))));
             assert_eq!(
-                removal(&Vec::from_iter(&findings), &explanations, turn),
+                removal(&Vec::from_iter(&findings), &explanations, turn, false),
                 removed.map(steps)
             );
         }

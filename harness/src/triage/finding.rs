@@ -51,6 +51,16 @@ impl Cause {
         self.omitted = self.omitted.max(later.omitted).max(Some(Omitted::Repeats));
     }
 
+    /// The steps that it shares with its omitted repeats. A later alarm has all the steps of the
+    /// first, but an anomaly of another key may not.
+    pub fn common_steps(&self) -> &Steps {
+        if self.omitted.is_none() || self.signature.is_message() {
+            &self.steps
+        } else {
+            &self.steps_of_repeats
+        }
+    }
+
     pub fn shown_reason(&self) -> &String {
         self.masked_reason.as_ref().unwrap_or(&self.reason)
     }
@@ -65,6 +75,11 @@ pub struct Failure {
 }
 
 impl Failure {
+    /// The findings with this signature that no entry matches.
+    pub fn rejected(signature: &Signature) -> Failure {
+        Failure { signature: signature.clone(), entries: Vec::new() }
+    }
+
     pub fn is_known(&self) -> bool {
         !self.entries.is_empty()
     }

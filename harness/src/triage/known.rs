@@ -1,7 +1,7 @@
 //! Known failures: the entries of a `--known` file, and the open bugs that a system file lists.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use jiff::civil;
@@ -18,6 +18,10 @@ use crate::system::KnownBug;
 /// An entry follows its source line this far. Beyond that, another bug is likelier.
 const LINES_MOVED_MAX: u32 = 30;
 
+/// How the reason of a suggested entry begins.
+pub const BLANK_REASON: &str = "where it is being fixed";
+pub const GUESSED_REASON: &str = "may be: ";
+
 /// The known failures of a soak or a regression test.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -30,6 +34,11 @@ pub struct Known {
     /// `--no-known-bugs`.
     #[serde(skip)]
     pub ignores_bugs: bool,
+    /// The file that holds the first entries, and its text.
+    #[serde(skip)]
+    pub path: Option<PathBuf>,
+    #[serde(skip)]
+    pub text: String,
 }
 
 /// A failure that a soak accepts.
@@ -43,6 +52,8 @@ pub struct KnownFailure {
     pub needs: Steps,
     /// The accepted share of the random runs, if that of earlier soaks is lower.
     pub rate: Option<f64>,
+    /// How often the failure may have returned after it was gone.
+    pub returns: u32,
     /// The varied values that a cell must have, such as `nodes=3`; empty for any cell.
     only: String,
     /// Why the failure is accepted, such as a link to the bug report.
@@ -75,6 +86,9 @@ struct FileEntry {
     /// The accepted share of the random runs, from 0 to 1. It replaces a lower or missing baseline
     /// of earlier soaks.
     rate: Option<f64>,
+    /// How often the failure may have returned after a soak had called it gone.
+    #[serde(default)]
+    returns: u32,
     /// Limits the entry to runs with a value of `--vary`, such as `nodes=3`.
     #[serde(default)]
     only: String,
@@ -87,10 +101,28 @@ struct FileEntry {
 
 impl From<FileEntry> for KnownFailure {
     fn from(entry: FileEntry) -> KnownFailure {
-        let FileEntry { signature, may_violate, contains, needs, rate, only, reason, until } =
-            entry;
+        let FileEntry {
+            signature,
+            may_violate,
+            contains,
+            needs,
+            rate,
+            returns,
+            only,
+            reason,
+            until,
+        } = entry;
         let pattern = FailurePattern { shown_by: Vec::from_iter(signature), may_violate, contains };
-        KnownFailure { pattern, needs, rate, only, reason, until: Some(until), cells: None }
+        KnownFailure {
+            pattern,
+            needs,
+            rate,
+            returns,
+            only,
+            reason,
+            until: Some(until),
+            cells: None,
+        }
     }
 }
 
@@ -184,9 +216,8 @@ impl KnownFailure {
             return Some(Refusal::Lacks(cause.steps.lack(&self.needs)));
         }
 
-        // A later alarm has all the steps of the first, but an anomaly of another key may not.
-        let do_repeats_match = self.pattern.contains.is_empty()
-            && (cause.signature.is_message() || cause.steps_of_repeats.meet(&self.needs));
+        let do_repeats_match =
+            self.pattern.contains.is_empty() && cause.common_steps().meet(&self.needs);
         match cause.omitted {
             None => None,
             Some(Omitted::Repeats) if do_repeats_match => None,
@@ -221,6 +252,12 @@ impl KnownFailure {
         let quoted = findings.iter().find(|it| pattern.matches_reason(&it.reason));
         let check = quoted.map(|it| it.signature.check());
         findings.iter().all(|it| Some(it.signature.check()) != check || self.refusal(it).is_none())
+    }
+
+    /// Whether it matches all that the other does, because it differs at most in having fewer needs.
+    pub fn covers(&self, other: &KnownFailure) -> bool {
+        (&self.pattern, &self.only) == (&other.pattern, &other.only)
+            && other.needs.meet(&self.needs)
     }
 
     pub fn is_expired(&self, today: Day) -> bool {
@@ -339,6 +376,7 @@ impl Known {
             pattern: bug.into(),
             needs: bug.needs.clone(),
             rate: None,
+            returns: 0,
             only: String::new(),
             reason: bug.name(),
             until: None,
@@ -384,6 +422,22 @@ impl Known {
             signature: cause.signature.clone(),
             entries: matching.map(|(entry, _)| entry).collect(),
         }
+    }
+
+    /// The failure as which nights track a finding: its signature, whichever entry matches. Only a
+    /// text that every entry rejects is told apart.
+    pub fn track(&self, cause: &Cause, cell: &str) -> Failure {
+        let has_text =
+            self.naming(cause, cell).any(|(_, it)| it.pattern.matches_reason(&cause.reason));
+        let entries = self.naming(cause, cell).filter(|_| has_text).map(|(entry, _)| entry);
+        Failure { signature: cause.signature.clone(), entries: entries.collect() }
+    }
+
+    /// Whether the entries of a failure describe several bugs, because they give different reasons.
+    pub fn has_several_bugs(&self, failure: &Failure) -> bool {
+        let reasons = failure.entries.iter().map(|it| &self.failure[*it].reason);
+        let given = reasons.filter(|it| *it != BLANK_REASON && !it.starts_with(GUESSED_REASON));
+        BTreeSet::from_iter(given).len() > 1
     }
 
     /// Whether only a moved line matches a crash, although one build has it on more lines than there

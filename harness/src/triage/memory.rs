@@ -14,7 +14,7 @@ use crate::judge::signature::Signature;
 pub struct Memory {
     /// The latest soaks that it covers, the oldest first.
     pub soaks: BTreeSet<Soak>,
-    /// The failures that are neither gone nor forgotten.
+    /// The failures that are not forgotten.
     pub failures: Vec<Track>,
     /// When the first soak with each signature began.
     pub first_seen: BTreeMap<Signature, u64>,
@@ -22,11 +22,17 @@ pub struct Memory {
     pub baselines: Vec<Baseline>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Soak {
     pub began_unix_ms: u64,
     pub first_seed: u64,
     pub seeds: u64,
+    /// Its position in the series, which its shards share, and its planned runs. Both are 0 in older
+    /// records.
+    #[serde(default)]
+    pub number: u32,
+    #[serde(default)]
+    pub runs: u32,
 }
 
 impl Soak {
@@ -42,13 +48,32 @@ impl Soak {
 pub struct Track {
     /// Each soak matches it against its own entries, which may have changed.
     pub finding: Cause,
-    /// Whether an older version recorded that finding, which then counts as meeting all needs.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub lacks_steps: bool,
     pub seen: Sighting,
     /// The soaks that had it. After each of them, a series of passes had a new chance to end it.
     pub looks: u32,
     pub since: Since,
+    #[serde(default)]
+    pub course: Course,
+}
+
+/// What has become of a failure over the nights.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Course {
+    pub is_gone: bool,
+    /// How often it has come back to an entry that outlived it.
+    pub returns: u32,
+    /// Whether the known failures had several bugs for it, when it was last seen.
+    pub has_several_bugs: bool,
+    /// The latest soaks that had it.
+    pub counts: BTreeSet<Count>,
+}
+
+/// The planned runs of one soak that had a failure.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Count {
+    pub began_unix_ms: u64,
+    pub failed: u32,
 }
 
 /// A failure up to the latest soak that had it.
@@ -103,6 +128,23 @@ pub struct Baseline {
 }
 
 impl Memory {
+    /// The nights whose rates a summary shows.
+    pub const RECENT: usize = 7;
+
+    /// The rates of a failure in the last nights, the oldest first.
+    pub fn recent(&self, track: Option<&Track>) -> Vec<Rate> {
+        let mut nights = BTreeMap::<u32, Rate>::new();
+        for soak in self.soaks.iter().filter(|it| it.runs > 0) {
+            let mut counts = track.into_iter().flat_map(|it| &it.course.counts);
+            let failed =
+                counts.rfind(|it| it.began_unix_ms == soak.began_unix_ms).map_or(0, |it| it.failed);
+            let night = nights.entry(soak.number).or_default();
+            *night = night.and(Rate { failed, runs: soak.runs });
+        }
+        let older = nights.len().saturating_sub(Memory::RECENT);
+        nights.into_values().skip(older).collect()
+    }
+
     /// Adds the memory of another shard, or of an older soak that this one does not cover.
     pub fn absorb(&mut self, other: Memory) {
         self.soaks.extend(other.soaks);

@@ -7,7 +7,7 @@
 //! | How can that acceptance be tested? | `experiment` |
 //! | Is a run a recurrence, a pass or no evidence? | `trial` |
 //! | Is the failure gone? | `recurrence`, and `reruns` within one soak |
-//! | Is it new, recurring or worse? | `comparison`, of a `night` with the `memory` of earlier ones |
+//! | Is it new, recurring, worse or back? | `comparison`, of a `night` with the `memory` of earlier ones |
 //! | Did a change introduce it? | `pair` for one seed on both builds, and `attribution` for many |
 //!
 //! Soaks, merges, regression tests and `replay --variants` supply the runs, and render the answers.

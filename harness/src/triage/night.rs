@@ -81,6 +81,7 @@ pub struct Night {
     pub(super) counts: BTreeMap<RunKind, u32>,
     /// The reruns and retries, whose seeds matter.
     pub(super) repeated: Vec<Run>,
+    /// By the entries that match.
     pub(super) examples: BTreeMap<Failure, Example>,
     /// How many seeds its runs span, from the first.
     pub(super) seeds: u64,
@@ -120,11 +121,28 @@ impl Night {
         &self,
         signature: &Signature,
     ) -> impl Iterator<Item = (&KnownFailure, Refusal)> {
-        let first =
-            self.examples.get(&Failure { signature: signature.clone(), entries: Vec::new() });
+        let first = self.examples.get(&Failure::rejected(signature));
         let first =
             first.and_then(|it| Some((&it.finding, self.setting.cells.get(it.run.kind.cell)?)));
         first.into_iter().flat_map(|(finding, cell)| self.known.refusals(finding, &cell.name))
+    }
+
+    /// The failure as which nights track one of this soak's.
+    pub(super) fn tracked(&self, Example { finding, run }: &Example) -> Failure {
+        self.known.track(finding, self.setting.cells.get(run.kind.cell).map_or("", |it| &it.name))
+    }
+
+    /// This soak's failures that nights track as this one, and their examples.
+    pub(super) fn parts(&self, tracked: &Failure) -> BTreeMap<&Failure, &Example> {
+        let named = self.examples.iter().filter(|(it, _)| it.signature == tracked.signature);
+        named.filter(|(_, it)| self.tracked(it) == *tracked).collect()
+    }
+
+    /// The tracked failure behind a row of the reports.
+    pub(super) fn of_row(&self, signature: &Signature, is_known: bool) -> Option<Failure> {
+        // A failure that only `may_violate` accepts has no entry of its own.
+        let named = self.examples.iter().filter(|(it, _)| it.signature == *signature);
+        named.min_by_key(|(it, _)| it.is_known() != is_known).map(|(_, it)| self.tracked(it))
     }
 
     /// Every kind of run, with its count.

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
+use super::finding::Failure;
+use super::trial::{Doubt, Observation, Trial, Wanted};
 use crate::judge::signature::Signature;
 
 /// The findings of one run that have a signature and a key in common.
@@ -22,12 +24,10 @@ impl Symptom {
             || self.signature.in_any_build() == other.signature.in_any_build()
     }
 
-    /// Whether a run with this symptom may be unable to show the other, or shows it reworded.
-    fn may_replace(&self, other: &Symptom) -> bool {
-        let is_elsewhere = self.signature.check() == other.signature.check()
-            && self.key.as_ref().zip(other.key.as_ref()).is_some_and(|(own, its)| own != its);
-        let (own, its) = (&self.signature, &other.signature);
-        !is_elsewhere && (own.may_hide(its) || own.resembles(its))
+    /// Whether one check has found the two on different keys, so that neither hides the other.
+    fn is_beside(&self, other: &Symptom) -> bool {
+        self.signature.check() == other.signature.check()
+            && self.key.as_ref().zip(other.key.as_ref()).is_some_and(|(own, its)| own != its)
     }
 }
 
@@ -54,6 +54,12 @@ pub struct Onset {
 }
 
 impl Instance {
+    /// Whether another run of its script can be seen to have this very finding.
+    pub fn is_recognisable(&self, is_scripted: bool) -> bool {
+        let signature = &self.symptom.signature;
+        is_scripted && !self.writes.is_empty() || signature.is_message() && !signature.is_vague()
+    }
+
     /// Whether the other is the same finding, perhaps under another schedule.
     fn recurs_as(&self, other: &Instance) -> bool {
         (&self.symptom.key, &self.writes) == (&other.symptom.key, &other.writes)
@@ -111,29 +117,58 @@ impl Side {
             return Ok(true);
         }
 
-        let signature = &symptom.signature;
-        let is_checked = match signature.is_race() {
-            true => self.detects_races,
-            false => self.decided.contains(signature.check()),
-        };
-        // A failure that both runs have did not keep the other one from showing the symptom.
-        let mut own = self.findings.iter().map(|it| &it.symptom).filter(|it| other.count(it) == 0);
-
         if let Some(problem) = &self.problem {
-            Err(problem.clone())
-        } else if let Some(hiding) =
-            own.find(|it| !it.is_kind_of(symptom) && it.may_replace(symptom))
-        {
-            Err(format!("it fails with `{}`", hiding.signature.masked()))
-        } else if !is_checked {
-            Err(format!("it was not checked for `{}`", signature.masked()))
-        } else if self.unsupported_triggers > other.unsupported_triggers {
-            Err("it lacks the site or the trigger of a scripted fault".to_owned())
-        } else if self.ok * 4 < other.ok {
-            Err(format!("only {} of its operations succeeded, against {}", self.ok, other.ok))
-        } else {
-            Ok(false)
+            return Err(problem.clone());
         }
+
+        // A failure that both runs have did not keep the other one from showing the symptom.
+        let own = self.findings.iter().map(|it| &it.symptom).filter(|it| other.count(it) == 0);
+        let rivals = own.filter(|it| !it.is_kind_of(symptom) && !it.is_beside(symptom));
+        let signature = &symptom.signature;
+        if let Some(reworded) = rivals.clone().find(|it| it.signature.resembles(signature)) {
+            return Err(format!("it fails with `{}`", reworded.signature.masked()));
+        }
+
+        let is_checked = signature.is_race() || self.decided.contains(signature.check());
+        let run = Observation {
+            failures: rivals.map(|it| Failure::rejected(&it.signature)).collect(),
+            undecided: BTreeSet::from_iter((!is_checked).then(|| signature.check().to_owned())),
+            ..Observation::default()
+        };
+        let lacks_detector = signature.is_race() && !self.detects_races;
+        match (Wanted { lacks_detector, ..Wanted::exactly(Failure::rejected(signature)) })
+            .classify(&run)
+        {
+            Trial::Pass => self.handicap(other).map_or(Ok(false), Err),
+            Trial::NoEvidence(Doubt::HiddenBy(it)) => {
+                Err(format!("it fails with `{}`", it.masked()))
+            }
+            _ => Err(format!("it was not checked for `{}`", signature.masked())),
+        }
+    }
+
+    /// Why this run has tested far less than the other.
+    pub fn handicap(&self, other: &Side) -> Option<String> {
+        if self.problem.is_some() {
+            self.problem.clone()
+        } else if self.unsupported_triggers > other.unsupported_triggers {
+            Some("it lacks the site or the trigger of a scripted fault".to_owned())
+        } else if self.ok * 4 < other.ok {
+            Some(format!("only {} of its operations succeeded, against {}", self.ok, other.ok))
+        } else {
+            None
+        }
+    }
+
+    /// Its signatures for which the other run is a pass, without their source lines.
+    pub fn alone(&self, other: &Side) -> BTreeSet<Signature> {
+        let mut seen = BTreeSet::new();
+        let kinds =
+            self.findings.iter().map(|it| &it.symptom).filter(|it| seen.insert(&it.signature));
+        kinds
+            .filter(|it| other.fails(it, 1, self) == Ok(false))
+            .map(|it| it.signature.in_any_build())
+            .collect()
     }
 }
 

@@ -129,6 +129,9 @@ impl std::fmt::Display for Recurrence {
 
         match (self.presence, self.needed) {
             _ if self.has_lookalike => write!(f, ", but another failure may be the same bug"),
+            (Presence::Undecided, Some(_)) if !self.lacks_passes() => {
+                write!(f, ", but its entries name several bugs, of which a rare one may remain")
+            }
             (Presence::Undecided, Some(needed)) => write!(f, "; {needed} decided runs are needed"),
             (Presence::Undecided, None) => write!(f, ", so no number of passes shows a fix"),
             (Presence::Present | Presence::Gone, _) => Ok(()),

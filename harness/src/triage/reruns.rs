@@ -9,7 +9,7 @@ use super::finding::Failure;
 use super::night::{Night, Run, RunKind, Source};
 use super::recurrence::Recurrence;
 use super::statistics::Rate;
-use super::trial::{Role, Target, Trial, Wanted};
+use super::trial::{Role, Trial, Wanted};
 
 /// A failure in one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub struct Occurrence {
 
 impl Occurrence {
     fn wanted(&self) -> Wanted {
-        Wanted { target: Target::Exactly(self.failure.clone()), ..Wanted::default() }
+        Wanted::exactly(self.failure.clone())
     }
 }
 

@@ -110,6 +110,10 @@ impl Wanted {
         }
     }
 
+    pub fn exactly(failure: Failure) -> Wanted {
+        Wanted { target: Target::Exactly(failure), ..Wanted::default() }
+    }
+
     pub fn signatures(&self) -> &[Signature] {
         match &self.target {
             Target::Patterns(patterns) => patterns,

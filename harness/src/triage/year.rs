@@ -87,6 +87,7 @@ impl Bug {
 
         let mut entry = entries(&[&format!("signature = '{}'", self.signature)]).failure.remove(0);
         entry.needs = if draw.chance(0.8) { self.needs.clone() } else { Steps::default() };
+        entry.reason = format!("{night} {} {}", self.needs, self.rate);
         self.entry = is_accepted.then_some(entry);
     }
 }
@@ -167,7 +168,7 @@ impl Team {
         }
 
         for (failure, track) in night.tracks() {
-            if !night.has_row(&failure) {
+            if !night.has_row(&failure) && !track.course.is_gone {
                 let hits = self.run(&track.finding.steps, chances);
                 night.add_run(Source::Retry, Some(track.seen.origin.seed), &findings(&hits));
                 all.extend(hits);
@@ -187,7 +188,8 @@ impl Team {
         let (steps, entries) = (&hit.finding.steps, known.identify(&hit.finding, "").entries);
         let explanations =
             Vec::from_iter(entries.iter().map(|it| known.failure[*it].needs.clone()));
-        let without = removal(&[steps], &explanations, turn).filter(|it| !it.is_empty())?;
+        let without =
+            removal(&[steps], &explanations, turn, turn == 0).filter(|it| !it.is_empty())?;
         let rest =
             steps.iter().filter(|it| without.iter().all(|need| !Steps::from_iter([*it]).has(need)));
 
@@ -262,6 +264,15 @@ impl Team {
                 (&mut bug.entry, worse.get(&bug.signature))
             {
                 entry.rate = Some(unmasked.share());
+            }
+        }
+
+        // The team accepts the return of a bug that it has not fixed.
+        for bug in self.bugs.iter_mut().filter(|it| it.exists(number)) {
+            if let (Some(entry), Some(Objection::Back { returns })) =
+                (&mut bug.entry, worse.get(&bug.signature))
+            {
+                entry.returns = *returns;
             }
         }
     }

@@ -106,7 +106,9 @@ fn a_base_that_shows_nothing_excuses_nothing() {
     for base in ["early", "/bin/false"] {
         soak(
             &scene,
-            &format!("test.toml --runs 1 --start-limit 3s --binary new --base {base}"),
+            &format!(
+                "test.toml --runs 1 --start-limit 3s --allow-doubts --binary new --base {base}"
+            ),
             UNKNOWN,
         );
         let page = report(&scene, "summary.md");
@@ -200,4 +202,34 @@ fn the_base_sees_the_candidates_path_but_never_runs_its_files() {
         "cp old/real first; sed -i \"1a mkdir ran && exec $PWD/first\" new/shards old/other",
     );
     soak(&scene, &format!("restart.toml {test} old/other"), VIOLATION);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn neither_an_entry_nor_a_borrowed_library_nor_a_dead_base_clears_a_change() {
+    let Some(scene) = server() else { return };
+    scene.file(
+        "known.toml",
+        "[[failure]]\nsignature = 'log-alarms: *'\nreason = 'r'\nuntil = 2999-01-01",
+    );
+    scene.file("hook.c", "int puts(const char *), fflush(void *);\n__attribute__((constructor)) void f() { puts(TEXT); fflush(0); }");
+    shell(
+        &scene,
+        r#"echo "env.LD_LIBRARY_PATH = '{system_dir}/lib'" >> system.toml; mkdir -p old/lib new/lib bare
+        cc -shared -fPIC -o old/lib/libhook.so hook.c '-DTEXT="fine"'
+        cc -shared -fPIC -o new/lib/libhook.so hook.c '-DTEXT="CORRUPT page"'
+        cc -o shards shards.c -DFIXED -Wl,--no-as-needed -Lold/lib -lhook
+        for it in old new bare; do cp shards system.toml $it; done"#,
+    );
+
+    let test =
+        "--commands ./ask --runs 1 --shrink 0s --allow-doubts --known known.toml --start-limit 3s";
+    soak(&scene, &format!("{test} --system new/system.toml --base old/shards"), VIOLATION);
+    for (builds, why) in [
+        ("new/system.toml --base bare/shards", "it loads the candidate's"),
+        ("old/system.toml --base /bin/false", "the base shows nothing"),
+    ] {
+        let summary = soak(&scene, &format!("{test} --system {builds}"), UNKNOWN);
+        assert!(summary["undecided_reason"].to_string().contains(why), "{summary}");
+    }
 }

@@ -349,3 +349,11 @@ fn a_pack_replays_without_the_image_the_project_and_the_cache() {
     let replayed = whitewater(&scene, "replay bug --trust-embedded --out again").expect(VALID);
     assert!(replayed.words().contains("identical"), "{replayed}");
 }
+
+#[test]
+fn two_projects_with_one_image_are_not_compared() {
+    let Some(scene) = project("one-image") else { return };
+    scene.file("old/compose.yml", COMPOSE.replace("./", "../"));
+    let done = scene.whitewater("soak --compose compose.yml --base old/compose.yml --runs 1");
+    assert!(done.expect(USAGE).words().contains("give each build its own tag"));
+}

@@ -2,7 +2,7 @@
 
 use results::exit_code::{VALID, VIOLATION};
 
-use crate::fixes::{TEST, build, server};
+use crate::fixes::{TEST, build, server, shell};
 use crate::scene::Scene;
 
 const RESTART: &str = "fault = [{ kind = 'kill-one', at = '300ms', for = '100ms' }]";
@@ -66,7 +66,7 @@ fn an_accepted_failure_that_hits_every_run_fails_the_night_and_its_merge() {
     assert!(page(&scene).contains("no earlier soak has these settings"));
     build(&scene, "-DFIXED -DTWO");
     scene.whitewater(&soak).expect(VIOLATION);
-    for text in ["(**no longer accepted**)", "| 6 of 6 | worse |", "rate = 1", "by symptom alone"] {
+    for text in ["(no longer accepted)", "| 6 of 6 | worse |", "rate = 1", "by symptom alone"] {
         assert!(page(&scene).contains(text), "{}", page(&scene));
     }
 
@@ -148,4 +148,35 @@ fn a_trusted_pack_supplies_the_earlier_rate() {
     build(&scene, "-DFIXED");
     let done = scene.whitewater("replay bug.pack --variants 8 --binary ./shards --trust-embedded");
     assert!(done.expect(VALID).words().contains("it failed 8 of 8 before"));
+}
+
+#[test]
+fn the_written_file_accepts_a_night_and_a_return_after_a_fix_in_a_library_is_red() {
+    let Some(scene) = server() else { return };
+    build(&scene, "-DFIXED; mv shards real");
+    scene.file("shards", "#!/bin/sh\n. \"$LIBRARY/start\"\nexec \"$LIBRARY/../real\"\n");
+    shell(&scene, "chmod +x shards; echo \"env.LIBRARY = '{system_dir}/lib'\" >> system.toml");
+    scene.file("known.toml", "# Ours.\n");
+
+    let night = |start: &str, flags: &str, code, text: &str| {
+        scene.file("lib/start", start);
+        let line = format!(
+            "soak --commands ./ask --known known.toml --shrink 0s --pack none --out night {flags}"
+        );
+        scene.whitewater(&line).expect(code);
+        let top = page(&scene).split("<details>").next().unwrap().to_owned();
+        assert!(top.contains(text), "{text}: {top}");
+        top.split('`').filter(|it| it.starts_with("cp ")).for_each(|it| _ = shell(&scene, it));
+    };
+    let (bug, once) = ("echo CORRUPT page >&2", "--system system.toml --runs 1");
+    night(bug, "--system system.toml --runs 5", VIOLATION, "/report.html)");
+    night("", "--system ./system.toml --runs 6", VALID, "| gone: ");
+    night(bug, once, VIOLATION, "| back | 100 %, 0 %, now 100 % |");
+    night(bug, once, VALID, "| recurring |");
+    night(bug, &format!("{once} --keys 9"), VALID, "which differ in keys.");
+
+    let own = shell(&scene, "cat known.toml");
+    assert!(own.starts_with("# Ours.\n") && own.contains("returns = 1"), "{own}");
+    scene.whitewater("soak merge night/latest --out .").expect(VIOLATION);
+    assert_eq!(shell(&scene, "cat known.toml"), own);
 }

@@ -32,7 +32,7 @@ jobs:
       - name: Test the change, or without a base the whole node
         run: |
           if [ -f ../base/system.toml ]; then
-            exec whitewater soak --for 5m --system system.toml --base ../base/system.toml
+            exec whitewater soak --for 5m --system system.toml --base ../base/system.toml --allow-doubts
           fi
           whitewater conform system.toml
           whitewater run --system system.toml --mode lockstep --seed 1..101 --until violation

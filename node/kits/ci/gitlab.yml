@@ -32,7 +32,7 @@ whitewater:
       commit=${CI_MERGE_REQUEST_TARGET_BRANCH_SHA:-${CI_MERGE_REQUEST_DIFF_BASE_SHA:-}}
       if [ -n "$commit" ]; then git worktree add --detach "$base" "$commit"; fi
       if [ -f "$base/system.toml" ]; then
-        whitewater soak --for 5m --system system.toml --base "$base/system.toml"
+        whitewater soak --for 5m --system system.toml --base "$base/system.toml" --allow-doubts
       else
         whitewater conform system.toml
         whitewater run --system system.toml --mode lockstep --seed 1..101 --until violation

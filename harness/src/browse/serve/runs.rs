@@ -1,4 +1,4 @@
-//! The pages: the list of runs, the report of each, and the code coverage of soaks.
+//! The pages: the list of runs, the report of each, and the bug reports and code coverage of soaks.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -33,6 +33,8 @@ const SILENCE: Duration = Duration::from_secs(15);
 const RUN: &str = "/run/";
 /// The URL prefix of a soak's path.
 const COVERAGE: &str = "/coverage/";
+/// The URL prefix of a bug report's path.
+const ISSUE: &str = "/issue/";
 /// The characters to percent-encode in URLs.
 const URL_ESCAPED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'/');
@@ -97,6 +99,7 @@ impl Server {
             _ if path == "/" => Ok(self.list(query, table)),
             (Some(run), _) => self.run(run),
             (_, Some(soak)) => self.coverage(soak),
+            _ if path.starts_with(ISSUE) => self.issue(&path[ISSUE.len()..]),
             _ => Err("There is no such page.".to_owned()),
         };
         made.unwrap_or_else(|why| Page::of(StatusCode::NOT_FOUND, message(&why)))
@@ -172,7 +175,38 @@ impl Server {
     fn summary(&self, soak: &str) -> Option<serde_json::Value> {
         let file =
             Some(self.folder.join(soak).join("summary.json")).filter(|it| !it.is_symlink())?;
-        serde_json::from_slice(&std::fs::read(file).ok()?).ok()
+        let mut summary: serde_json::Value =
+            serde_json::from_slice(&std::fs::read(file).ok()?).ok()?;
+
+        let rows = summary.get_mut("table").and_then(|it| it.as_array_mut()).into_iter().flatten();
+        for row in rows.filter(|it| it.is_object()) {
+            let link = |name: &str, prefix, key: &str| {
+                let path = Path::new(soak).join(row[key].as_str()?);
+                Some(
+                    serde_json::json!({ "name": name, "address": address(prefix, path.to_str()?) }),
+                )
+            };
+            let links =
+                [link("bug report", ISSUE, "bug_report"), link(report::FILE_NAME, RUN, "run")];
+            row["links"] = links.into_iter().flatten().collect();
+        }
+        Some(summary)
+    }
+
+    /// A bug report, as its Markdown source.
+    fn issue(&self, encoded: &str) -> Result<Page, String> {
+        let name = percent_decode_str(encoded).decode_utf8_lossy();
+        let is_report = |file: &Path| {
+            let name = file.file_name().unwrap_or_default().to_string_lossy();
+            file.is_file() && name.contains("issue.") && name.ends_with(".md")
+        };
+
+        // A symlink may point outside the folder.
+        let file = self.folder.join(&*name).canonicalize().ok();
+        let file = file.filter(|it| it.starts_with(&self.folder) && is_report(it));
+        let text = file.and_then(|it| std::fs::read_to_string(it).ok());
+        let text = text.ok_or_else(|| format!("There is no bug report {name} in this folder."))?;
+        Ok(Page::of(StatusCode::OK, seen::mask().html(folder::text_file(&name, &text))))
     }
 
     fn run_in_list(&self, table: &Table, run: u32) -> Run {

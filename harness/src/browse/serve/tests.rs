@@ -142,3 +142,31 @@ fn the_list_links_the_code_coverage_of_soaks_inside_the_folder() {
         assert_eq!(server.page(path, "", &table).status, StatusCode::NOT_FOUND, "{path}");
     }
 }
+
+#[test]
+fn the_table_of_a_soak_links_its_reports_and_no_other_file_is_served() {
+    let temp = tempfile::tempdir().unwrap();
+    let soak = temp.path().join("served/a soak");
+    std::fs::create_dir_all(&soak).unwrap();
+    let row = r#"{"recent":["4 %, now 9 %"],"bug_report":"issue.md","run":"kept"}"#;
+    std::fs::write(soak.join("summary.json"), format!(r#"{{"outcome":"failed","table":[{row}]}}"#))
+        .unwrap();
+    [&soak, temp.path()]
+        .into_iter()
+        .for_each(|it: &Path| std::fs::write(it.join("issue.md"), "<b>").unwrap());
+
+    let server =
+        Server::new(&temp.path().join("served"), "127.0.0.1:7117".parse().unwrap()).unwrap();
+    let mut table = table();
+    table.soaks = vec!["a soak".to_owned()];
+    let list = server.page("/", "", &table).text;
+    for text in
+        [">failed<", "4 %, now 9 %", "\"/issue/a%20soak/issue.md\"", "\"/run/a%20soak/kept\""]
+    {
+        assert!(list.contains(text), "{text}: {list}");
+    }
+    assert!(server.page("/issue/a%20soak/issue.md", "", &table).text.contains("&lt;b&gt;"));
+    for path in ["/issue/../issue.md", "/issue/a%20soak/summary.json"] {
+        assert_eq!(server.page(path, "", &table).status, StatusCode::NOT_FOUND, "{path}");
+    }
+}

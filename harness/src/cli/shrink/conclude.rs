@@ -26,8 +26,7 @@ pub fn conclude(shrunk: &Shrunk, met: &BTreeSet<Signature>, format: Format) -> u
     let Confirmation { rate, steps, .. } = confirmation;
     let text = |entry: Suggestion| entry.text(machine::unix_ns() / 1_000_000);
     let own = text(Suggestion {
-        needs: shrunk.steps(),
-        is_tentative: !is_minimal,
+        needs: if *is_minimal { shrunk.steps() } else { Default::default() },
         ..Suggestion::by_symptom(check)
     });
     let others = Vec::from_iter(

@@ -9,7 +9,7 @@ use results::{Settings, exit_code};
 use super::super::verdict_text::TEXT_AT;
 use super::super::{Format, change_text, output};
 use crate::search::change::base::Base;
-use crate::search::change::inquiry::{Conclusion, Inquiry};
+use crate::search::change::inquiry::{Conclusion, Inquiry, Visit};
 use crate::search::change::pairs::{Builds, Compared};
 use crate::search::change::report::Report;
 use crate::search::launcher::Launcher;
@@ -54,19 +54,25 @@ pub fn settle(job: &Job<'_>, base: &str) -> anyhow::Result<Conclusion> {
     {
         job.frontend
             .step("shrinking it while the base lacks the finding, and then measuring both rates");
-        let budget = job.budget().saturating_sub(job.began.elapsed());
-        let (shrinking, workers) = (budget / 2, job.workers());
-        conclusion = Inquiry {
-            builds,
-            symptom,
-            ordinal,
-            shrinking,
-            budget,
-            overtime: Duration::ZERO,
-            workers,
-            out: job.out,
+        let mut progress = None;
+        loop {
+            let budget = job.budget().saturating_sub(job.began.elapsed());
+            let inquiry = Inquiry {
+                builds,
+                symptom,
+                ordinal,
+                shrinking: budget / 2,
+                budget,
+                overtime: Duration::ZERO,
+                is_hurried: false,
+                workers: job.workers(),
+                out: job.out,
+            };
+            Visit { conclusion, progress } = inquiry.visit(compared, progress)?;
+            if progress.is_none() || job.is_over(Duration::ZERO) {
+                break;
+            }
         }
-        .settle(compared)?;
         if conclusion.attribution != Attribution::InBase {
             return Ok(conclusion);
         }
@@ -86,7 +92,15 @@ pub fn print(conclusion: &Conclusion, base: &str, format: Format) -> u8 {
         Format::Json => output::print_json(conclusion),
         Format::Text => {
             let mut page = output::results_page();
-            change_text::report(&mut page, &Report { conclusion, base, folder: Path::new("") });
+            change_text::report(
+                &mut page,
+                &Report {
+                    conclusion,
+                    standing: conclusion.standing(),
+                    base,
+                    folder: Path::new(""),
+                },
+            );
             if conclusion.attribution == Attribution::InBase && conclusion.rates.base.runs == 0 {
                 page.paragraph(TEXT_AT, "The base has equal findings.");
             }

@@ -16,7 +16,8 @@ use crate::run::symptom::DEBUG_ADVICE;
 use crate::search::soak::acceptance::{Disuse, KnownSummary};
 use crate::search::soak::junit::{errors, is_flaky};
 use crate::search::soak::markdown::{
-    faults, frequency, headline, other_needs, shrink_command, size, unchecked, versions,
+    ACCEPT_ADVICE, accept_command, faults, frequency, headline, other_needs, shrink_command, size,
+    unchecked, versions, warnings,
 };
 use crate::search::soak::plan::Plan;
 use crate::search::soak::repeat::debug_command;
@@ -184,6 +185,13 @@ fn result(summary: &Summary, folder: &Path) -> Page {
     if let Some(why) = &summary.undecided_reason {
         page.item(0, (YELLOW, "reason"), TEXT_AT, why);
     }
+    if let Some(command) = accept_command(summary, folder) {
+        page.gap();
+        page.item(0, (BOLD, "accept"), TEXT_AT, ACCEPT_ADVICE);
+        page.line(format!("{:TEXT_AT$}  {command}", ""));
+    }
+    let warnings = warnings(summary);
+    warnings.iter().for_each(|it| page.item(0, (YELLOW, "warning"), TEXT_AT, it));
     summary.known_failures.iter().for_each(|entry| known(&mut page, entry));
     for clause in summary.unexamined.clauses() {
         page.item(0, (YELLOW, "untested"), TEXT_AT, &clause);
@@ -204,7 +212,7 @@ fn result(summary: &Summary, folder: &Path) -> Page {
     }
 
     disruption(&mut page, summary.disruption);
-    for caveat in summary.caveats.iter().take(LISTED_MAX) {
+    for caveat in summary.caveats.iter().filter(|it| !warnings.contains(it)).take(LISTED_MAX) {
         page.item(0, (YELLOW, "caveat"), TEXT_AT, &plain(caveat));
     }
     if let Some(text) = unchecked(summary) {
@@ -338,13 +346,19 @@ fn annotate(summary: &Summary, folder: &Path) {
         let counting = summary.groups.iter().filter(|group| group.counting > 0);
         counting.for_each(|group| output::print_command(&annotation(group)));
         for report in summary.change.iter().flat_map(|it| it.reports(folder)).take(LISTED_MAX) {
-            let title = format!("{} ({})", report.title(), report.conclusion.attribution);
-            output::print_command(&command("error", &title, &report.text()));
+            let title = format!("{} ({})", report.title(), report.standing);
+            let level = if summary.exit_code == 0 { "warning" } else { "error" };
+            output::print_command(&command(level, &title, &report.text()));
         }
         for (_, why) in errors(summary) {
             output::print_command(&command("error", summary.outcome, &why));
         }
-        for warning in summary.known_failures.iter().filter_map(KnownSummary::breadth_warning) {
+        for warning in summary
+            .known_failures
+            .iter()
+            .filter_map(KnownSummary::breadth_warning)
+            .chain(warnings(summary))
+        {
             output::print_command(&command("warning", "known failure", &warning));
         }
         if let Some(why) = &summary.stopped_early {

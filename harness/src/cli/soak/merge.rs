@@ -13,7 +13,7 @@ use crate::host::machine;
 use crate::search::frontend::usage;
 use crate::search::soak::guides::Guides;
 use crate::search::soak::merge::{Merged, find, merge};
-use crate::search::soak::reports::{Reported, write_reports, write_scenarios};
+use crate::search::soak::reports::{Reported, located, write_reports, write_scenarios};
 use crate::search::soak::summary::{Problem, State, Summary};
 
 /// Flags of `soak merge`.
@@ -54,7 +54,8 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     };
     // Do not read the clock: merging the same soaks must always give the same reports.
     let now = tally.last_unix_ms.max(plan.began_unix_ms);
-    let mut summary = Summary::new(&plan, &tally, State::Merged, now, criteria);
+    let mut summary =
+        located(Summary::new(&plan, &tally, State::Merged, now, criteria), &arguments.out);
     if !(plan.episodes.is_empty() && plan.sequences.is_empty()) {
         summary = Guides::load(&plan, &arguments.soaks, &Terminal).describe(summary);
     }

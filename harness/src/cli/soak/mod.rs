@@ -130,6 +130,9 @@ struct CriteriaFlags {
     /// Known failures, each with an expiry date (a TOML file; docs/guide/soak.md#known-failures).
     #[arg(long, value_name = "FILE", help_heading = "Verdict")]
     known: Option<PathBuf>,
+    /// With --base, list doubts and pass: failures that the base lacked, if nothing else points to the change.
+    #[arg(long, help_heading = "Verdict")]
+    allow_doubts: bool,
     /// Fail on the open bugs that the system file lists, too.
     #[arg(long, help_heading = "Verdict", hide_short_help = true)]
     no_known_bugs: bool,
@@ -150,7 +153,11 @@ impl CriteriaFlags {
     }
 
     fn criteria(&self) -> Criteria {
-        Criteria { undecided_max: self.max_undecided / 100.0, runs_min: self.min_runs.unwrap_or(0) }
+        Criteria {
+            undecided_max: self.max_undecided / 100.0,
+            runs_min: self.min_runs.unwrap_or(0),
+            allows_doubts: self.allow_doubts,
+        }
     }
 }
 
@@ -181,8 +188,10 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     if let Some(Command::Merge(arguments)) = &arguments.command {
         return merge::main(arguments);
     }
+    // The file may be that of the latest soak.
+    let known = arguments.criteria.known();
     reports::unlink_latest(&arguments.out);
-    match prepare(arguments) {
+    match known.and_then(|known| prepare(arguments, known)) {
         Ok(soak) => soak.run(
             runtime()?.handle(),
             &Terminal,
@@ -205,7 +214,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     }
 }
 
-fn prepare(arguments: &Arguments) -> Result<Soak, String> {
+fn prepare(arguments: &Arguments, known: Known) -> Result<Soak, String> {
     let text = |error: results::Error| error.to_string();
     let file = match &arguments.scenario {
         Some(path) => PartialSettings::read(path).map_err(text)?,
@@ -218,6 +227,8 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
     });
     if arguments.base.is_some() {
         scenario.mode.get_or_insert(Mode::Lockstep);
+    } else if arguments.criteria.allow_doubts {
+        return Err("--allow-doubts needs --base".to_owned());
     }
 
     let limits = Thresholds {
@@ -230,7 +241,6 @@ fn prepare(arguments: &Arguments) -> Result<Soak, String> {
     let resolve = if limits.names().next().is_some() { resolve } else { resolve_for_search };
     let cells = plan::cells(&scenario, &arguments.vary, arguments.length, resolve)?;
 
-    let known = arguments.criteria.known()?;
     for warning in known.warnings(cells.iter().map(|cell| cell.name.as_str()), &own_checks(&cells))
     {
         output::print_note(&warning);

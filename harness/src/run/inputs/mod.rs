@@ -2,6 +2,7 @@
 
 pub mod listing;
 mod references;
+pub mod trees;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
@@ -10,6 +11,8 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
+
+pub use references::normalized;
 
 use crate::manifest::suggests_secret;
 pub use crate::manifest::{Bundle, Input, Inputs};

@@ -3,8 +3,10 @@
 //! A program copies its path and environment to its heap, so they move its schedule. But a base at
 //! the candidate's path may load the candidate's libraries, and would then share its regressions.
 //! A placement is therefore used only while its runs open no other files than the base does at home.
+//! Even at home, a variable such as `LD_LIBRARY_PATH` can lead it into the candidate's tree. It must
+//! then see its own tree there, or its runs do not count.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -12,6 +14,7 @@ use std::time::Duration;
 use results::{Settings, Span};
 
 use crate::manifest::{Entry, Listing, Manifest};
+use crate::run::inputs::{digest, trees::is_library};
 use crate::run::{FileStamps, Finished, Prepared, RunResult, UsageError, make_absolute};
 use crate::search::frontend::{Frontend, usage};
 use crate::search::launcher::Launcher;
@@ -19,11 +22,16 @@ use crate::system::{built_in_names, is_compose, split_version};
 
 const PROBE_LENGTH: Span = Span(Duration::from_millis(500));
 const SAME_BUILD: &str = "--base names the build under test, so no failure can count as introduced";
+/// The start of a caveat.
+pub const UNCOMPARED: &str = "a regression counts as the base's if it is in what both builds use:";
 const FORMS: &str = "expected a built binary, a system file, or a release such as etcd@3.6.1";
 const OWN_PATH: &str = "the base does not work at the candidate's path, so it ran at its own, which may move its schedule";
 
 /// Paths of the base, and where its programs see them.
 type Placement = Vec<(PathBuf, PathBuf)>;
+
+/// The digest of each file that a run opened.
+type Opened = BTreeMap<PathBuf, String>;
 
 pub struct Base {
     pub prepared: Prepared,
@@ -36,6 +44,12 @@ pub struct Base {
     placement: OnceLock<Option<Placement>>,
     /// The digests of the files that the base has opened at its own path.
     own_files: Mutex<BTreeSet<String>>,
+    /// The roots of the two checkouts, as far as the builds' paths tell them.
+    trees: Placement,
+    /// The digests of the candidate's libraries of which the base has another version, with their paths.
+    foreign: Mutex<BTreeMap<String, PathBuf>>,
+    /// The caveat about an image that both builds name, or a library of which the base has no copy.
+    common_code: OnceLock<String>,
     /// [`Manifest::fragility`] of the first run.
     fragility: OnceLock<Option<String>>,
 }
@@ -72,6 +86,21 @@ impl Base {
             _ => {}
         }
 
+        if let Some(image) = candidate.only_image_with(&prepared) {
+            return Err(usage(format!(
+                "{SAME_BUILD}: both systems run the image {}, so give each build its own tag or path",
+                results::shown(&image)
+            )));
+        }
+
+        let images =
+            Vec::from_iter(candidate.common_images(&prepared).iter().map(|it| results::shown(it)))
+                .join(", ");
+        let common_code = match images.is_empty() {
+            true => OnceLock::new(),
+            false => format!("{UNCOMPARED} the image {images}").into(),
+        };
+
         let is_shared = |option: &_| prepared.nodes_options().iter().any(|it| it == *option);
         let differing = candidate.nodes_options().iter().filter(|it| !is_shared(it));
         let drawn = differing.filter(|(name, _)| !prepared.scenario().options.contains_key(*name));
@@ -81,6 +110,9 @@ impl Base {
             stamps: [candidate, &prepared].map(Prepared::system_stamps),
             placement: OnceLock::new(),
             own_files: Mutex::default(),
+            trees: checkouts(&prepared, candidate),
+            foreign: Mutex::default(),
+            common_code,
             fragility: OnceLock::new(),
             prepared,
         })
@@ -89,31 +121,107 @@ impl Base {
     /// Runs a scenario of the launcher's system on the base.
     ///
     /// # Errors
-    /// Why the run could not start.
+    /// The run could not start, or it ran the candidate's code.
     pub fn run(&self, launcher: &Launcher<'_>, scenario: &Settings) -> Result<Finished, String> {
         let own = self.prepared.scenario();
         let (system, binary) = (own.system.clone(), own.binary.clone());
         let mut scenario = update!(Settings { system, binary, ..scenario.clone() });
         scenario.options.retain(|name, _| !self.own_options.contains(name));
 
-        let placement = self.placement.get_or_init(|| self.place(launcher, &scenario));
+        let finished = self.run_placed(launcher, &scenario)?;
+        let Some(path) = self.borrowed_library(&finished, launcher.prepared) else {
+            return Ok(finished);
+        };
+        let _ = std::fs::remove_dir_all(finished.run_dir.path());
+        Err(format!(
+            "it loads the candidate's {}: give --base the system file of a whole checkout, which names its libraries below {{system_dir}}",
+            results::shown(&path)
+        ))
+    }
+
+    fn run_placed(&self, launcher: &Launcher<'_>, scenario: &Settings) -> Result<Finished, String> {
+        let placement = self.placement.get_or_init(|| self.place(launcher, scenario));
         let Some(placement) = placement.clone().filter(|it| !it.is_empty()) else {
-            return self.run_at(Placement::new(), launcher, &scenario);
+            return self.run_at_home(launcher, scenario);
         };
 
-        let placed = self.run_at(placement, launcher, &scenario)?;
-        let opened = opened_files(&placed).unwrap_or_default();
+        let placed = self.run_at(placement, launcher, scenario)?;
+        let opened = BTreeSet::from_iter(opened_files(&placed).unwrap_or_default().into_values());
         if opened.is_subset(&self.own_files()) {
             return Ok(placed);
         }
 
         // Some files, such as plugins, are opened only after a fault.
-        let at_home = self.run_at(Placement::new(), launcher, &scenario)?;
-        self.own_files().extend(opened_files(&at_home).unwrap_or_default());
+        let at_home = self.run_at_home(launcher, scenario)?;
         let (used, unused) =
             if opened.is_subset(&self.own_files()) { (placed, at_home) } else { (at_home, placed) };
         let _ = std::fs::remove_dir_all(unused.run_dir.path());
         Ok(used)
+    }
+
+    /// Runs the base at its own path, and learns which files it should open.
+    fn run_at_home(
+        &self,
+        launcher: &Launcher<'_>,
+        scenario: &Settings,
+    ) -> Result<Finished, String> {
+        let finished = self.run_at(Placement::new(), launcher, scenario)?;
+        let opened = opened_files(&finished).unwrap_or_default();
+        for (path, found) in &opened {
+            let own = self.own_version(path, &opened).filter(|it| it != found);
+            if own.is_some() && is_library(path) {
+                self.foreign().insert(found.clone(), path.clone());
+            } else {
+                self.own_files().insert(found.clone());
+            }
+            self.own_files().extend(own);
+        }
+        Ok(finished)
+    }
+
+    /// For a file of the candidate's checkout: the digest of the base's, unless the run opened that too.
+    fn own_version(&self, path: &Path, opened: &Opened) -> Option<String> {
+        self.trees.iter().find_map(|(own, seen)| {
+            let is_own = path.starts_with(own) && !seen.starts_with(own);
+            let copy = own.join(path.strip_prefix(seen).ok().filter(|_| !is_own)?);
+            // The name of a library ends with its version, which the change may have raised.
+            let names = std::iter::successors(Some(copy), |it| {
+                it.to_string_lossy().contains(".so.").then(|| it.with_extension(""))
+            });
+            let copy = names.take(4).find_map(|it| it.canonicalize().ok())?;
+            digest(&copy).filter(|_| !opened.contains_key(&copy))
+        })
+    }
+
+    /// A library of the candidate that a run of the base has loaded, and that may hold the change.
+    fn borrowed_library(&self, finished: &Finished, candidate: &Prepared) -> Option<PathBuf> {
+        let opened = opened_files(finished)?;
+        if let Some(path) = opened.values().find_map(|it| self.foreign().get(it).cloned()) {
+            return Some(path);
+        }
+
+        // Without a copy to compare, it may be a dependency. But if the programs are equal, nothing
+        // else can hold the change.
+        let [own, its] = [&self.prepared, candidate].map(|it| it.product()?.canonicalize().ok());
+        let (own, its) = own.zip(its)?;
+        let is_lent = |path: &&PathBuf| {
+            let is_in_checkout = self.trees.iter().any(|(own, seen)| {
+                path.starts_with(seen) && (own == seen || !path.starts_with(own))
+            });
+            let has_copy = self.own_version(path, &opened).is_some();
+            is_in_checkout && !has_copy && is_linked(path, &own)
+        };
+        let path = opened.keys().find(is_lent)?;
+        if digest(&own) == digest(&its) {
+            return Some(path.clone());
+        }
+        self.common_code
+            .get_or_init(|| format!("{UNCOMPARED} the library {}", results::shown(path)));
+        None
+    }
+
+    fn foreign(&self) -> MutexGuard<'_, BTreeMap<String, PathBuf>> {
+        self.foreign.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn own_files(&self) -> MutexGuard<'_, BTreeSet<String>> {
@@ -126,7 +234,10 @@ impl Base {
 
     pub fn caveats(&self) -> impl Iterator<Item = &str> {
         let own_path = (self.placement.get() == Some(&None)).then_some(OWN_PATH);
-        own_path.into_iter().chain(self.fragility.get().and_then(Option::as_deref))
+        own_path
+            .into_iter()
+            .chain(self.common_code.get().map(String::as_str))
+            .chain(self.fragility.get().and_then(Option::as_deref))
     }
 
     fn run_at(
@@ -159,17 +270,46 @@ impl Base {
             time_limit: PROBE_LENGTH,
             ..scenario.clone().unbranched()
         });
-        let opened = |placement| {
-            let finished = self.run_at(placement, launcher, &probe).ok()?;
+        let opened = |finished: Result<Finished, String>| {
+            let finished = finished.ok()?;
             let files = opened_files(&finished);
             let _ = std::fs::remove_dir_all(finished.run_dir.path());
-            files
+            Some(BTreeSet::from_iter(files?.into_values()))
+        };
+        let Some(at_home) = opened(self.run_at_home(launcher, &probe)) else {
+            return Some(Placement::new());
         };
 
-        let Some(own) = opened(Placement::new()) else { return Some(Placement::new()) };
-        self.own_files().clone_from(&own);
-        placements.into_iter().find(|it| opened(it.clone()).as_ref() == Some(&own))
+        // It must open each of those files, or its own version of that file.
+        let is_whole = |files: BTreeSet<String>| {
+            files.len() == at_home.len() && files.is_subset(&self.own_files())
+        };
+        placements
+            .into_iter()
+            .find(|it| opened(self.run_at(it.clone(), launcher, &probe)).is_some_and(is_whole))
     }
+}
+
+/// Whether a program names this shared library, which is none of the system's.
+fn is_linked(library: &Path, program: &Path) -> bool {
+    let name = library.file_name().unwrap_or_default().to_string_lossy();
+    let Some((stem, _)) = name.split_once(".so").filter(|_| !library.starts_with("/usr")) else {
+        return false;
+    };
+    std::fs::read(program)
+        .is_ok_and(|it| memchr::memmem::find(&it, format!("{stem}.so").as_bytes()).is_some())
+}
+
+/// The directories of the base, each with that of the candidate.
+fn checkouts(base: &Prepared, candidate: &Prepared) -> Placement {
+    let program = |it: &Prepared| Some(it.product()?.canonicalize().ok()?.parent()?.to_owned());
+    let system = |it: &Prepared| it.place("system_dir")?.canonicalize().ok();
+    let pairs = [program(base).zip(program(candidate)), system(base).zip(system(candidate))];
+    pairs
+        .into_iter()
+        .flatten()
+        .map(|(own, seen)| if own == seen { (own, seen) } else { trees_of((own, seen)) })
+        .collect()
 }
 
 fn build(
@@ -228,12 +368,15 @@ fn trees_of((mut own, mut seen): (PathBuf, PathBuf)) -> (PathBuf, PathBuf) {
     (own, seen)
 }
 
-/// The digests of the files that a run opened; `None` if it did not start.
-fn opened_files(Finished { run_dir, result, .. }: &Finished) -> Option<BTreeSet<String>> {
+/// The files that a run opened; `None` if it did not start.
+fn opened_files(Finished { run_dir, result, .. }: &Finished) -> Option<Opened> {
     let listing = Listing::read(&run_dir.path().join(Listing::RECORDED));
-    let identity = |(path, entry): (PathBuf, Entry)| match entry {
-        Entry::Omitted(_) => results::manifest::file_digest(&path).ok(),
-        entry => entry.digest().map(str::to_owned),
+    let identity = |(path, entry): (PathBuf, Entry)| {
+        let digest = match entry {
+            Entry::Omitted(_) => results::manifest::file_digest(&path).ok(),
+            entry => entry.digest().map(str::to_owned),
+        };
+        Some((path, digest?))
     };
     let has_run = matches!(result, RunResult::Judged(it) if it.harness_failures.is_empty());
     Some(listing.ok().filter(|_| has_run)?.files.into_iter().filter_map(identity).collect())

@@ -1,10 +1,12 @@
 //! Settles a suspicion: shrinks it while the base lacks the finding, and then runs the result on
-//! both builds, under fresh seeds and at several paces.
+//! both builds, under fresh seeds and at several paces. It is left once it promises no blame, and a
+//! later visit continues its trials.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use results::Settings;
 use results::timeline::Detail;
 use serde::{Deserialize, Serialize};
 
@@ -15,17 +17,19 @@ use super::series::{Measured, Series};
 use crate::search::frontend::Silent;
 use crate::search::issue;
 use crate::search::launcher::Launcher;
-use crate::search::shrink::explicit;
 use crate::search::shrink::job::{Job, RecordedRun, Target};
 use crate::search::shrink::outcome::{Confirmation, Shrunk, size};
 use crate::secrets::seen;
-use crate::triage::attribution::{Attribution, Rates, Standard, Trials};
+use crate::triage::attribution::{Attribution, Focus, Open, Rates, Score, Standing, Trials};
 use crate::triage::pair::{Gap, Instance, Symptom};
 use crate::words::truncate;
 
 /// The last steps that reports show, and the length of each.
 const STEPS_MAX: usize = 40;
 const STEP_CHARS: usize = 300;
+
+/// For each visit: the passes of the candidate after which a doubt is left.
+const PATIENCE: [u32; 3] = [6, 24, 96];
 
 /// The result for one suspicion.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -36,7 +40,13 @@ pub struct Conclusion {
     pub attribution: Attribution,
     /// Why it is undecided.
     pub doubt: Option<String>,
+    /// The kind of that reason; `None` in older records.
+    pub open: Option<Open>,
+    /// In the trials that were conclusive on both builds.
     pub rates: Rates,
+    /// In all trials. It counts the finding itself if that is a lead, and else its signature.
+    pub score: Score,
+    pub trials: u32,
     /// The file of the shrunk scenario.
     pub scenario: Option<PathBuf>,
     /// The rest describes one pair of runs of that scenario.
@@ -57,25 +67,86 @@ impl Conclusion {
         }
     }
 
-    pub fn undecided(symptom: &Symptom, doubt: &str) -> Conclusion {
+    pub fn undecided(symptom: &Symptom, open: Open) -> Conclusion {
         Conclusion {
             symptom: symptom.clone(),
-            doubt: Some(doubt.to_owned()),
+            doubt: Some(open.to_string()),
+            open: Some(open),
             ..Conclusion::default()
         }
     }
+
+    pub fn standing(&self) -> Standing {
+        let Rates { candidate, base } = self.rates;
+        let paired = Score { candidate: candidate.failed, base: base.failed };
+        match (self.attribution, self.open) {
+            (Attribution::InBase, _) => Standing::InBase,
+            (Attribution::Introduced, _) => Standing::Introduced,
+            (_, Some(Open::NoBase)) => Standing::Uncompared,
+            (_, Some(_)) if self.score.is_lead() => Standing::Lead,
+            (_, None) if paired.is_lead() => Standing::Lead,
+            (_, None) if base.runs == 0 => Standing::Uncompared,
+            _ => Standing::Doubt,
+        }
+    }
+}
+
+/// What the visits to a suspicion have established.
+pub struct Progress {
+    reduction: Reduction,
+    /// The scenario of its trials.
+    scenario: Settings,
+    measured: Measured,
+    visits: usize,
+}
+
+impl Progress {
+    fn start(
+        job: &Job<'_>,
+        builds: Builds<'_>,
+        original: &Arc<Compared>,
+        finding: &Instance,
+    ) -> Progress {
+        let reduction = reduce(job, builds.base, original, finding);
+        let Reduction { smallest, is_shared, is_minimal } = &reduction;
+
+        // Under each seed, a generated workload would make other requests.
+        let is_generated =
+            smallest.scenario == original.scenario && original.scenario.op.is_empty();
+        let scenario = if is_generated { job.target.scripted() } else { smallest.scenario.clone() };
+
+        let focus = if *is_shared {
+            Focus::SharedPart
+        } else if *is_minimal && smallest.pair.gap(&finding.symptom) >= Some(Gap::Fewer) {
+            Focus::Minimal
+        } else if *is_minimal || finding.is_recognisable(!scenario.op.is_empty()) {
+            Focus::Finding
+        } else {
+            Focus::None
+        };
+        let measured = Measured { trials: Trials::new(focus), ..Measured::default() };
+        Progress { reduction, scenario, measured, visits: 0 }
+    }
+}
+
+pub struct Visit {
+    pub conclusion: Conclusion,
+    /// `None` unless another visit may decide more.
+    pub progress: Option<Progress>,
 }
 
 pub struct Inquiry<'a> {
     pub builds: Builds<'a>,
     pub symptom: &'a Symptom,
-    /// See [`Standard::ordinal`].
+    /// See [`crate::triage::attribution::Standard::ordinal`].
     pub ordinal: u32,
-    /// The time for shrinking, and the time for the whole inquiry.
+    /// The time for shrinking, and the time for the whole visit.
     pub shrinking: Duration,
     pub budget: Duration,
-    /// The further time for trials in which the candidate is ahead.
+    /// The further time for a lead.
     pub overtime: Duration,
+    /// Whether to leave a finding at once if the base has it in a part of the run.
+    pub is_hurried: bool,
     /// Parallel trials.
     pub workers: usize,
     /// The scenario file to write.
@@ -85,20 +156,21 @@ pub struct Inquiry<'a> {
 impl Inquiry<'_> {
     /// # Errors
     /// The scenario file cannot be written.
-    pub fn settle(&self, original: &Arc<Compared>) -> anyhow::Result<Conclusion> {
+    pub fn visit(
+        &self,
+        original: &Arc<Compared>,
+        progress: Option<Progress>,
+    ) -> anyhow::Result<Visit> {
         let (began, symptom) = (Instant::now(), self.symptom);
         let Some(finding) = original.pair.suspect(symptom) else {
             // An interruption had cut the base's first run short.
             let is_equal = original.pair.candidate.findings.iter().any(|it| it.symptom == *symptom);
-            return Ok(match is_equal {
+            let conclusion = match is_equal {
                 true => Conclusion::equal(symptom),
-                false => Conclusion::undecided(symptom, "its run did not repeat"),
-            });
+                false => Conclusion::undecided(symptom, Open::NoRecurrence),
+            };
+            return Ok(Visit { conclusion, progress: None });
         };
-
-        if let Some(rates) = self.similar_in_earlier_trials(original) {
-            return Ok(Conclusion { rates, ..Conclusion::equal(symptom) });
-        }
 
         let target = Target {
             scenario: original.scenario.clone(),
@@ -132,87 +204,75 @@ impl Inquiry<'_> {
             is_interrupted: &is_over,
         };
 
-        self.examine(&job, original, finding)
+        let mut progress =
+            progress.unwrap_or_else(|| Progress::start(&job, self.builds, original, finding));
+        let decision = self.run_trials(&job, &mut progress);
+        let conclusion = self.conclude(&job, &progress, decision)?;
+        let is_open =
+            decision.is_err_and(|it| it != Open::Timing) && progress.visits < PATIENCE.len();
+        Ok(Visit { conclusion, progress: is_open.then_some(progress) })
     }
 
-    /// One bug often has several symptoms, and the trials that excused the first may show the others.
-    fn similar_in_earlier_trials(&self, original: &Compared) -> Option<Rates> {
-        let mut trials = Trials::after(true);
-        for (number, trial) in original.trials.get()?.iter().enumerate() {
-            trials.add_finding(number, &original.pair, self.symptom, trial);
+    fn run_trials(&self, job: &Job<'_>, progress: &mut Progress) -> Result<Attribution, Open> {
+        let Progress { reduction, scenario, measured, visits } = progress;
+        if self.is_hurried && reduction.is_shared {
+            return Err(Open::SharedPart);
         }
 
-        let standard = Standard { ordinal: self.ordinal, is_cheap: false, is_specific: true };
-        (trials.decide(standard) == Ok(Attribution::InBase)).then(|| trials.rates())
-    }
-
-    fn examine(
-        &self,
-        job: &Job<'_>,
-        original: &Arc<Compared>,
-        finding: &Instance,
-    ) -> anyhow::Result<Conclusion> {
-        let Reduction { smallest, shared, is_minimal } =
-            reduce(job, self.builds.base, original, finding);
-        let compared = shared.as_ref().unwrap_or(&smallest);
-        let builds = Builds { candidate: job.launcher, ..self.builds };
         let series = Series {
-            builds,
+            builds: Builds { candidate: job.launcher, ..self.builds },
             workers: self.workers,
             until: job.began + self.budget,
-            finding,
-            compared,
-            scenario: &compared.scenario,
+            symptom: self.symptom,
+            compared: &reduction.smallest,
+            scenario,
         };
-
-        let is_isolated = is_minimal && smallest.pair.gap(self.symptom) >= Some(Gap::Fewer);
-        let unspecific = Standard { ordinal: self.ordinal, is_cheap: false, is_specific: false };
-        let standard = Standard { is_specific: is_isolated || shared.is_some(), ..unspecific };
-        let measured = series.measure(standard, is_minimal || compared.identifies(self.symptom));
-        if measured.decision != Ok(Attribution::InBase) {
-            return self.conclude(job, &smallest, &measured, is_minimal);
-        }
-
-        // A removed step may have exposed an open bug, so the whole run must agree with the excuse.
-        let script = explicit::of_run(&original.run, &original.manifest)?;
-        let whole = Series { compared: original, scenario: &script, ..series };
-        match whole.shows_rise(unspecific) {
-            true => self.conclude(job, original, &whole.measure(unspecific, false), false),
-            false => self.conclude(job, compared, &measured, is_minimal),
-        }
+        *visits += 1;
+        series.measure(measured, self.ordinal, PATIENCE[*visits - 1])
     }
 
-    /// Writes the scenario of the `fallback`, or of a trial if the failure was introduced.
+    /// Writes the smallest scenario, or that of a trial if the failure was introduced.
     fn conclude(
         &self,
         job: &Job<'_>,
-        fallback: &Compared,
-        measured: &Measured,
-        is_minimal: bool,
+        Progress { reduction, measured, .. }: &Progress,
+        decision: Result<Attribution, Open>,
     ) -> anyhow::Result<Conclusion> {
+        let trials = &measured.trials;
+        let doubt = decision.err().map(|open| match (open, &measured.handicap) {
+            (Open::NoBase, Some(why)) => format!("{open}, because {why}"),
+            _ if trials.exact.is_lead() && !trials.score().is_lead() => format!(
+                "both builds have the signature, but the candidate has this very finding in {} runs, and the base in {}",
+                trials.exact.candidate, trials.exact.base
+            ),
+            _ => open.to_string(),
+        });
         let conclusion = Conclusion {
             symptom: self.symptom.clone(),
-            attribution: measured.decision.clone().unwrap_or_default(),
-            doubt: measured.decision.clone().err(),
-            rates: measured.rates,
+            attribution: decision.unwrap_or_default(),
+            doubt,
+            open: decision.err(),
+            rates: trials.rates(),
+            score: if trials.exact.is_lead() { trials.exact } else { trials.score() },
+            trials: trials.count,
             ..Conclusion::default()
         };
-        let example =
-            measured.example.as_ref().filter(|_| measured.decision == Ok(Attribution::Introduced));
-        let shown = example.unwrap_or(fallback);
+
+        let example = measured.example.as_ref().filter(|_| decision == Ok(Attribution::Introduced));
+        let shown = example.unwrap_or(&reduction.smallest);
         let Some(violation) = find(&shown.run, &shown.verdict, self.symptom) else {
             return Ok(conclusion);
         };
 
         // The rate is that of the trials' scenario, whose steps are tied to roles.
-        let other_seeds = Some(example.map(|_| measured.rates.candidate).unwrap_or_default());
+        let other_seeds = Some(example.map(|_| conclusion.rates.candidate).unwrap_or_default());
         let shrunk = Shrunk {
             path: self.out.to_owned(),
             scenario: shown.scenario.clone(),
             check: self.symptom.signature.clone(),
             runs: 1,
             elapsed: job.began.elapsed(),
-            is_minimal,
+            is_minimal: reduction.is_minimal,
             confirmation: Confirmation::of(
                 &shown.run,
                 &shown.verdict,

@@ -1,7 +1,6 @@
 //! Repeats a run of the candidate on the base, and reads both for [`crate::triage::pair`].
 
 use std::collections::BTreeSet;
-use std::sync::OnceLock;
 
 use results::evidence::{Evidence, Examined};
 use results::{Check, CheckVerdict, RunDir, RunVerdict, Settings};
@@ -30,18 +29,8 @@ pub struct Compared {
     pub verdict: RunVerdict,
     pub pair: Pair,
     pub difference: Option<Difference>,
-    /// The trials of its whole script, which serve each of its suspicions.
-    pub trials: OnceLock<Vec<Pair>>,
     /// Whether dropping it deletes the run.
     pub is_temporary: bool,
-}
-
-impl Compared {
-    /// Whether equal findings in runs of this scenario point to one bug. A generated workload makes
-    /// other requests under each schedule, so only a message does.
-    pub fn identifies(&self, Symptom { signature, .. }: &Symptom) -> bool {
-        !self.scenario.op.is_empty() || signature.is_message() && !signature.is_vague()
-    }
 }
 
 impl Drop for Compared {
@@ -88,29 +77,22 @@ impl Builds<'_> {
                     let its = History::read(&it.run_dir);
                     Ok((side(&it.run_dir, &verdict, &its), history.first_difference(&its)))
                 }
-                RunResult::NeverServed(why) | RunResult::Unsupported(why) => Err(why),
+                RunResult::NeverServed(why) | RunResult::Unsupported(why) => {
+                    Err(format!("it does not start: {why}"))
+                }
             };
             let _ = std::fs::remove_dir_all(it.run_dir.path());
             read
         });
         let (base, difference) = of_base.unwrap_or_else(|why| {
             let why = truncate(&seen::masked(&why), PROBLEM_CHARS);
-            (Side { problem: Some(format!("it does not start: {why}")), ..Side::default() }, None)
+            (Side { problem: Some(why), ..Side::default() }, None)
         });
 
         let pair =
             Pair { candidate, base: Side { detects_races: self.base.detects_races, ..base } };
         let (run, verdict) = (run.clone(), RunVerdict::clone(verdict));
-        Some(Compared {
-            scenario,
-            run,
-            manifest,
-            verdict,
-            pair,
-            difference,
-            trials: OnceLock::new(),
-            is_temporary: false,
-        })
+        Some(Compared { scenario, run, manifest, verdict, pair, difference, is_temporary: false })
     }
 }
 

@@ -17,9 +17,9 @@ use crate::triage::pair::{Instance, Step};
 #[derive(Clone)]
 pub struct Reduction {
     pub smallest: Arc<Compared>,
-    /// A part of the original run in which both builds have the very finding that the base lacked.
+    /// Whether both builds have the very finding that the base lacked in a part of that scenario.
     /// Shrinking ends there, because it would otherwise select a scenario that the base passes by luck.
-    pub shared: Option<Arc<Compared>>,
+    pub is_shared: bool,
     pub is_minimal: bool,
 }
 
@@ -36,7 +36,7 @@ pub fn reduce(
     original: &Arc<Compared>,
     finding: &Instance,
 ) -> Reduction {
-    let start = Reduction { smallest: Arc::clone(original), shared: None, is_minimal: false };
+    let start = Reduction { smallest: Arc::clone(original), is_shared: false, is_minimal: false };
     let has_base_served = original.pair.base.ok > 0 || original.pair.base.problem.is_none();
     if job.budget().is_zero() || !has_base_served {
         return start;
@@ -48,7 +48,7 @@ pub fn reduce(
         let state = ratchet.state();
         let is_stuck =
             Arc::ptr_eq(&state.smallest, original) && job.began.elapsed() >= job.budget() * 2 / 3;
-        is_stuck || state.shared.is_some() || (job.is_interrupted)()
+        is_stuck || state.is_shared || (job.is_interrupted)()
     };
     let launcher = Launcher { filter: Some(&ratchet), ..job.launcher };
     // Each step is compared with the one before it, so they cannot run in parallel.
@@ -93,10 +93,11 @@ impl Filter for Ratchet<'_> {
             !self.finding.writes.is_empty() || Arc::ptr_eq(&state.smallest, self.original);
         match step {
             Step::Keep => state.smallest = next.into(),
-            Step::Shared if is_recognised && next.identifies(symptom) => {
-                state.shared = Some(next.into())
+            Step::Shared => {
+                state.is_shared |=
+                    is_recognised && self.finding.is_recognisable(!next.scenario.op.is_empty());
             }
-            Step::Shared | Step::Reject => {}
+            Step::Reject => {}
         }
         step == Step::Keep
     }

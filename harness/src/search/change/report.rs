@@ -6,12 +6,14 @@ use std::path::Path;
 use super::inquiry::Conclusion;
 use crate::host::shell::quoted;
 use crate::search::issue;
-use crate::triage::attribution::{Attribution, Rates};
+use crate::triage::attribution::{Rates, Standing};
 use crate::words::markdown::{block, code, escaped};
 use crate::words::shown;
 
 pub struct Report<'a> {
     pub conclusion: &'a Conclusion,
+    /// It may rest on more evidence than the conclusion has.
+    pub standing: Standing,
     /// `--base`.
     pub base: &'a str,
     /// The directory to which the conclusion's path is relative.
@@ -45,7 +47,7 @@ impl Report<'_> {
             );
             facts.push(prose("rates", text));
         }
-        facts.push(prose("doubt", doubt.clone().unwrap_or_default()));
+        facts.push(prose("trials", doubt.clone().unwrap_or_default()));
 
         match first_difference {
             Some(first) => facts.extend([
@@ -67,7 +69,7 @@ impl Report<'_> {
             if self.is_introduced() {
                 facts.push(verbatim("issue", shown(issue::beside(&path))));
                 facts.push(verbatim("repeat", format!("whitewater run {file}")));
-            } else if self.conclusion.attribution == Attribution::Undecided {
+            } else if self.standing != Standing::InBase {
                 let flags =
                     format!("--base {} --check {}", quoted(self.base), quoted(&self.title()));
                 facts.push(verbatim(
@@ -82,12 +84,12 @@ impl Report<'_> {
     }
 
     fn is_introduced(&self) -> bool {
-        self.conclusion.attribution == Attribution::Introduced
+        self.standing == Standing::Introduced
     }
 
-    /// The timeline of an introduced failure.
+    /// The timeline of a lead, or of an introduced failure.
     pub fn steps(&self) -> &[String] {
-        if self.is_introduced() { &self.conclusion.steps } else { &[] }
+        if self.standing >= Standing::Lead { &self.conclusion.steps } else { &[] }
     }
 
     pub fn text(&self) -> String {
@@ -96,8 +98,7 @@ impl Report<'_> {
     }
 
     pub fn markdown(&self) -> String {
-        let mut out =
-            format!("\n## {} ({})\n\n", escaped(&self.title()), self.conclusion.attribution);
+        let mut out = format!("\n## {} ({})\n\n", escaped(&self.title()), self.standing);
         for Fact { label, text, is_code } in self.facts() {
             let _ =
                 writeln!(out, "- {label}: {}", if is_code { code(&text) } else { escaped(&text) });

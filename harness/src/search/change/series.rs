@@ -6,21 +6,17 @@ use results::Settings;
 use workloads::random::Stream;
 
 use super::pairs::{Builds, Compared};
-use crate::search::executor;
+use crate::search::repetition::Repetition;
 use crate::search::roles::Casting;
 use crate::search::shrink::stretched;
-use crate::triage::attribution::{Attribution, Open, PACES, Rates, Standard, Trials};
-use crate::triage::pair::{Gap, Instance, Pair};
+use crate::triage::attribution::{Attribution, Open, PACES, Score, Standard, Trials};
+use crate::triage::pair::{Gap, Pair, Symptom};
 
 /// Trials count as cheap until they have taken this long.
 const CHEAP: Duration = Duration::from_secs(10);
 const TRIALS_MAX: usize = 2_000;
-/// The limit for a scenario that fails often enough, but whose rates decide nothing.
-const AMBIGUOUS_MAX: usize = 16 * PACES.len();
-/// The trials of [`Series::shows_rise`], and their number while they are cheap.
-const SCREENING: std::ops::Range<usize> = 3..PACES.len();
-/// The runs in which the base must show the finding that it lacked. One may be a coincidence.
-const CLOSING_MIN: u32 = 2;
+/// The least patience while they are.
+const CHEAP_PATIENCE: u32 = 24;
 /// Bounds the part of a run outside its script that a slower pace stretches too.
 const UNSCRIPTED_MAX: Duration = Duration::from_secs(10);
 /// The most extreme pace before a change is blamed, and the length to which it may stretch a run.
@@ -32,81 +28,93 @@ const FAR_TRIALS: usize = 3;
 pub struct Series<'a> {
     pub builds: Builds<'a>,
     pub workers: usize,
-    /// Later trials run only while the candidate is ahead.
+    /// Later trials run only for a lead.
     pub until: Instant,
-    /// The suspected finding of the original run.
-    pub finding: &'a Instance,
+    pub symptom: &'a Symptom,
     /// A pair of runs, and its scenario or a script of it.
     pub compared: &'a Compared,
     pub scenario: &'a Settings,
 }
 
+/// The trials so far.
+#[derive(Default)]
 pub struct Measured {
-    /// The error says why it is undecided.
-    pub decision: Result<Attribution, String>,
-    pub rates: Rates,
+    pub trials: Trials,
+    /// The lowest number that no trial has had.
+    pub next: usize,
+    pub spent: Duration,
     /// A trial at the scenario's own pace in which only the candidate failed.
     pub example: Option<Compared>,
+    /// Why the first inconclusive run of the base was so.
+    pub handicap: Option<String>,
 }
 
 impl Series<'_> {
-    /// Runs trials until they decide. With `may_close`, the standard becomes specific once the base
-    /// shows the finding that it lacked.
-    pub fn measure(&self, mut standard: Standard, may_close: bool) -> Measured {
-        let (began, symptom, first) = (Instant::now(), &self.finding.symptom, &self.compared.pair);
-        let threshold = first.threshold(symptom);
-        let mut doubts =
-            Vec::from_iter(first.base.fails(symptom, threshold, &first.candidate).err());
-        let (mut trials, mut example) =
-            (Trials::after(first.gap(symptom) >= Some(Gap::Fewer)), None);
-        let is_late = || Instant::now() >= self.until || (self.builds.candidate.should_stop)();
-        // These count the finding itself, and not its signature.
-        let (mut exact, was_specific) = (Trials::default(), standard.is_specific);
+    /// Adds trials while [`Trials::goes_on`], and returns their decision.
+    pub fn measure(
+        &self,
+        measured: &mut Measured,
+        ordinal: u32,
+        patience: u32,
+    ) -> Result<Attribution, Open> {
+        let (began, tied) = (Instant::now(), self.tied());
+        let scenarios = (measured.next..TRIALS_MAX)
+            .map(|it| (it, self.variation(&tied, it, PACES[it % PACES.len()])));
 
-        self.each(|number, compared| {
-            if let Some(compared) = compared {
-                let Pair { candidate, base } = &compared.pair;
-                let own = candidate.fails(symptom, threshold, base);
-                let its = base.fails(symptom, threshold, candidate);
-                tracing::debug!(%symptom.signature, number, ?own, ?its);
-                trials.add(number, own.ok(), its.clone().ok());
-                doubts.extend(its.err());
-
-                exact.add_finding(number, first, symptom, &compared.pair);
-                let is_closed = may_close && exact.rates().base.failed >= CLOSING_MIN;
-                standard.is_specific = (was_specific || is_closed) && !exact.leans_to_blame();
-
-                let is_example =
-                    number % PACES.len() == 0 && compared.pair.gap(symptom) >= Some(Gap::Fewer);
-                example = example.take().or(is_example.then_some(compared));
-            }
-
-            standard.is_cheap = began.elapsed() < CHEAP;
-            match trials.decide(standard) {
-                Ok(_) => false,
-                Err(_) if is_late() && !trials.leans_to_blame() => false,
-                Err(Open::Unspecific) if !may_close => false,
-                Err(Open::FewFailures) => trials.rates().base.runs > 0 || number + 1 < PACES.len(),
-                Err(Open::Unspecific) => number < AMBIGUOUS_MAX / 4,
-                Err(Open::Timing) => number < AMBIGUOUS_MAX / 2,
-                Err(_) => number < AMBIGUOUS_MAX,
-            }
-        });
-
-        let rates = trials.rates();
-        let doubt =
-            |open: Open| match doubts.first().filter(|_| doubts.len() > rates.base.runs as usize) {
-                Some(why) => format!("the base shows nothing, because {why}"),
-                None if is_late() => {
-                    format!("the time ran out, and {open}")
+        // A trial that ends after the decision must not overturn it.
+        let mut goes_on = true;
+        self.repetition().each(
+            scenarios,
+            |it| self.builds.adopt(it),
+            |number, compared| {
+                if !goes_on || (self.builds.candidate.should_stop)() {
+                    return false;
                 }
-                None => open.to_string(),
-            };
-        let mut decision = trials.decide(Standard { is_cheap: false, ..standard });
-        if decision == Ok(Attribution::Introduced) && self.base_fails_at_a_far_pace() {
-            decision = Err(Open::Timing);
+                self.add(measured, number, compared);
+
+                let is_cheap = measured.spent + began.elapsed() < CHEAP;
+                let patience = if is_cheap { patience.max(CHEAP_PATIENCE) } else { patience };
+                let has_time = Instant::now() < self.until || measured.trials.score().is_lead();
+                goes_on =
+                    has_time && measured.trials.goes_on(Standard { ordinal, is_cheap }, patience);
+                goes_on
+            },
+        );
+        measured.spent += began.elapsed();
+
+        match measured.trials.decide(Standard { ordinal, is_cheap: false }) {
+            Ok(Attribution::Introduced) if self.base_fails_at_a_far_pace() => Err(Open::Timing),
+            // Those runs were cancelled, which leaves it a lead.
+            Ok(Attribution::Introduced) if (self.builds.candidate.should_stop)() => {
+                Err(Open::FewFailures)
+            }
+            decision => decision,
         }
-        Measured { decision: decision.map_err(doubt), rates, example }
+    }
+
+    fn repetition(&self) -> Repetition<'_> {
+        Repetition { launcher: self.builds.candidate, workers: self.workers }
+    }
+
+    fn add(&self, measured: &mut Measured, number: usize, trial: Option<Compared>) {
+        measured.next = measured.next.max(number + 1);
+        let Some(trial) = trial else { return measured.trials.add(number, None, None) };
+
+        let (symptom, first) = (self.symptom, &self.compared.pair);
+        let Pair { candidate, base } = &trial.pair;
+        let threshold = first.threshold(symptom);
+        let own = candidate.fails(symptom, threshold, base);
+        let its = base.fails(symptom, threshold, candidate);
+        tracing::debug!(%symptom.signature, number, ?own, ?its);
+        measured.trials.add(number, own.ok(), its.clone().ok());
+        measured.handicap = measured.handicap.take().or(its.err());
+
+        let [candidate, base] = [candidate, base].map(|it| first.is_closed_by(symptom, it).into());
+        measured.trials.exact = measured.trials.exact.and(Score { candidate, base });
+
+        if number.is_multiple_of(PACES.len()) && trial.pair.gap(symptom) >= Some(Gap::Fewer) {
+            measured.example.get_or_insert(trial);
+        }
     }
 
     /// Whether the base reliably has the finding far outside [`PACES`], as after a large change of a
@@ -122,49 +130,9 @@ impl Series<'_> {
         [slowest, FAR_PACE.recip()].into_iter().any(|pace| {
             (0..FAR_TRIALS).all(|number| {
                 let trial = self.builds.run(&self.variation(&tied, number, pace));
-                trial.is_some_and(|it| first.is_closed_by(&self.finding.symptom, &it.pair.base))
+                trial.is_some_and(|it| first.is_closed_by(self.symptom, &it.pair.base))
             })
         })
-    }
-
-    /// Whether the finding itself keeps recurring on the candidate alone, or no time is left to tell.
-    pub fn shows_rise(&self, standard: Standard) -> bool {
-        let (began, symptom, first) = (Instant::now(), &self.finding.symptom, &self.compared.pair);
-        let (mut trials, mut pairs) = (Trials::default(), Vec::new());
-        self.each(|number, compared| {
-            if let Some(compared) = compared {
-                trials.add_finding(number, first, symptom, &compared.pair);
-                pairs.push(compared.pair.clone());
-            }
-            match trials.leans_to_blame() {
-                true => {
-                    trials.decide(standard) != Ok(Attribution::Introduced) && number < AMBIGUOUS_MAX
-                }
-                false => {
-                    number + 1
-                        < if began.elapsed() < CHEAP { SCREENING.end } else { SCREENING.start }
-                }
-            }
-        });
-
-        self.compared.trials.get_or_init(|| pairs);
-        trials.leans_to_blame() || trials.rates().candidate.runs == 0
-    }
-
-    /// Passes each trial and its number to `observe`, until that returns false or the time is over.
-    fn each(&self, mut observe: impl FnMut(usize, Option<Compared>) -> bool) {
-        let tied = self.tied();
-
-        // A trial that ends after the decision must not overturn it.
-        let (should_stop, mut goes_on) = (self.builds.candidate.should_stop, true);
-        let numbers = (0..TRIALS_MAX).take_while(|_| !should_stop());
-        let trial = |number: usize| {
-            (number, self.builds.run(&self.variation(&tied, number, PACES[number % PACES.len()])))
-        };
-        executor::for_each(numbers, self.workers, trial, |(number, compared)| {
-            goes_on = goes_on && !should_stop() && observe(number, compared);
-            goes_on
-        });
     }
 
     /// The scenario, with its steps tied to roles.

@@ -6,9 +6,8 @@ use results::Settings;
 use results::scenario::Mode;
 
 use crate::judge::signature::Signature;
-use crate::search::early_stop::Question;
-use crate::search::executor;
 use crate::search::launcher::Launcher;
+use crate::search::repetition::Repetition;
 use crate::triage::statistics::Rate;
 use crate::words::markdown::escaped;
 
@@ -39,21 +38,17 @@ impl Trials {
         deadline: Instant,
     ) -> Trials {
         let rate = |scenario: &Settings, offsets: std::ops::Range<u32>, jobs, mut rate: Rate| {
-            let run = |offset: u32| {
+            let vary = |offset: u32| {
                 // Shrinking has selected the scenario with the seeds just above its own.
                 let seed =
                     Some(scenario.seed.unwrap_or_default().wrapping_add(u64::from(offset) << 16));
-                let other = update!(Settings { seed, ..scenario.clone().unbranched() });
-                launcher.violates(
-                    &other,
-                    Question { failure: check, is_cancelled: launcher.should_stop },
-                )
+                ((), update!(Settings { seed, ..scenario.clone().unbranched() }))
             };
             let is_real = scenario.mode != Mode::Lockstep;
             let length = if is_real { scenario.time_limit.0 + OVERHEAD } else { Duration::ZERO };
-            let has_time = || Instant::now() + length < deadline && !(launcher.should_stop)();
-            let offsets = offsets.take_while(|_| has_time());
-            executor::for_each(offsets, jobs, run, |has_failed| {
+            let scenarios = offsets.take_while(|_| Instant::now() + length < deadline).map(vary);
+            let repetition = Repetition { launcher: *launcher, workers: jobs };
+            repetition.recurrences(check, scenarios, |(), has_failed| {
                 has_failed.into_iter().for_each(|it| rate.add(it));
                 !rate.is_measured()
             });

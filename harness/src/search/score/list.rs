@@ -170,6 +170,7 @@ impl List {
                 name: String::new(),
                 scenario: scenario.clone(),
                 given: None,
+                directory: None,
             }]);
             let pattern = FailurePattern { shown_by, may_violate: Vec::new(), contains };
             let ignored = ignore.iter().map(Signature::check);

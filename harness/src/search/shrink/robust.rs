@@ -11,8 +11,8 @@ use super::job::Job;
 use super::passes::reseeded;
 use crate::judge::signature::Signature;
 use crate::search::early_stop::Question;
-use crate::search::executor;
 use crate::search::launcher::Launcher;
+use crate::search::repetition::Repetition;
 use crate::search::roles::Casting;
 
 /// A scenario that fails with all of this many seeds needs no rival.
@@ -33,21 +33,26 @@ pub fn choose(
 ) -> Option<Settings> {
     let question = Question { failure, is_cancelled: job.launcher.should_stop };
     let first = smallest.seed?.wrapping_add(SEED_OFFSET);
-    let failing = |scenario: &Settings, offset: u64| {
-        let other = reseeded(scenario, Some(first.wrapping_add(offset)));
-        (!(question.is_cancelled)() && job.launcher.violates(&other, question)?).then_some(other)
+    let vary = |scenario: &Settings, offset| reseeded(scenario, Some(first.wrapping_add(offset)));
+    let failing = |scenarios: Vec<Settings>| {
+        let mut results = vec![false; scenarios.len()];
+        let repetition = Repetition { launcher: job.launcher, workers: job.workers() };
+        repetition.recurrences(failure, scenarios.into_iter().enumerate(), |at, has_failed| {
+            results[at] = has_failed == Some(true);
+            true
+        });
+        results
     };
 
-    let probes =
-        executor::map(0..FIRST_SEEDS, job.workers(), |it| failing(smallest, SEEDS_MAX + it));
-    if probes.iter().all(Option::is_some) || (question.is_cancelled)() {
+    let probes = failing((0..FIRST_SEEDS).map(|it| vary(smallest, SEEDS_MAX + it)).collect());
+    if !probes.contains(&false) || (question.is_cancelled)() {
         return None;
     }
 
     let run = Launcher { question: Some(question), ..job.launcher }.run(smallest)?.run_dir;
     let casting = Casting::of(&run);
     let _ = std::fs::remove_dir_all(run.path());
-    race(&candidates(smallest, larger, &casting.ok()?), job.workers(), failing)
+    race(&candidates(smallest, larger, &casting.ok()?), vary, failing)
 }
 
 /// `smallest`, and its rivals in order of preference.
@@ -88,10 +93,10 @@ pub fn stretched(mut scenario: Settings, factor: f64) -> Settings {
 
 /// Runs all candidates with one seed after another, and drops those that fall behind. Returns the
 /// winner with a seed that fails, unless it is the first candidate.
-fn race<T: Send + Sync>(
+fn race<T: Clone>(
     candidates: &[T],
-    workers: usize,
-    failing: impl Fn(&T, u64) -> Option<T> + Sync,
+    vary: impl Fn(&T, u64) -> T,
+    failing: impl Fn(Vec<T>) -> Vec<bool>,
 ) -> Option<T> {
     let mut field = Vec::from_iter((0..candidates.len()).map(|at| (at, Vec::new())));
     for seed in 0..SEEDS_MAX {
@@ -100,9 +105,11 @@ fn race<T: Send + Sync>(
         if field.len() == 1 || best >= 2 * LEAD {
             break;
         }
-        executor::map(field.iter_mut(), workers, |(at, runs)| {
-            runs.extend(failing(&candidates[*at], seed))
-        });
+        let round = Vec::from_iter(field.iter().map(|(at, _)| vary(&candidates[*at], seed)));
+        let results = failing(round.clone()).into_iter().zip(round);
+        for ((_, runs), (has_failed, scenario)) in field.iter_mut().zip(results) {
+            runs.extend(has_failed.then_some(scenario));
+        }
     }
 
     let (at, mut runs) = field.into_iter().max_by_key(|(at, runs)| (runs.len(), Reverse(*at)))?;
@@ -114,9 +121,9 @@ mod tests {
     #[test]
     fn the_candidate_with_the_most_failing_seeds_wins_and_the_first_wins_a_tie() {
         let winner = |periods: &[u64]| {
-            super::race(periods, 2, |period, seed| {
-                (seed + 1).is_multiple_of(*period).then_some(*period)
-            })
+            let vary =
+                |period: &u64, seed: u64| period * u64::from((seed + 1).is_multiple_of(*period));
+            super::race(periods, vary, |round| round.iter().map(|it| *it > 0).collect())
         };
         assert_eq!(
             [winner(&[9, 5, 2, 99]), winner(&[2, 2, 3]), winner(&[99, 98])],

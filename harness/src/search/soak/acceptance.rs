@@ -5,19 +5,21 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::groups::{Group, GroupKey};
-use super::log::ShrinkResult;
 use super::tally::Tally;
 use super::texts::Texts;
 use crate::judge::signature::Signature;
 use crate::search::known_file::Suggestion;
+use crate::search::known_update::{Amendment, Edit};
 use crate::triage::comparison::{Absence, Objection, Status};
-use crate::triage::known::{Day, KnownFailure, PlannedBug, Refusal};
+use crate::triage::known::{Day, GUESSED_REASON, KnownFailure, PlannedBug, Refusal};
 use crate::triage::needs::Steps;
 use crate::triage::statistics::Rate;
 use crate::words::plural;
 
 /// The most signatures that a warning lists.
 const LISTED_MAX: usize = 50;
+/// A summary warns of an entry this long before it expires.
+const NOTICE_MS: u64 = 7 * 24 * 3_600_000;
 
 #[derive(Clone, Debug, Serialize)]
 pub struct KnownSummary {
@@ -38,6 +40,8 @@ pub struct KnownSummary {
     pub texts: Vec<String>,
     /// Whether `until` has passed, so that its failures count again.
     pub is_expired: bool,
+    /// Whether it will have within a week.
+    pub expires_soon: bool,
     /// Why it accepted no run, if it is one of the user's.
     #[serde(skip)]
     pub disuse: Option<Disuse>,
@@ -68,7 +72,8 @@ impl Disuse {
 }
 
 impl KnownSummary {
-    pub fn all(tally: &Tally, absent: &[Absence], today: Day) -> Vec<KnownSummary> {
+    pub fn all(tally: &Tally, absent: &[Absence], now_unix_ms: u64) -> Vec<KnownSummary> {
+        let (today, soon) = (Day::of(now_unix_ms), Day::of(now_unix_ms.saturating_add(NOTICE_MS)));
         let summary = |(entry, known): (usize, &KnownFailure)| {
             let accepted = tally.accepted.get(&entry).cloned().unwrap_or_default();
             let experiments = tally.experiments.values().filter(|it| {
@@ -88,6 +93,7 @@ impl KnownSummary {
                 texts: accepted.texts.values().flat_map(Texts::quotes).take(LISTED_MAX).collect(),
                 accepted: accepted.signatures,
                 is_expired: known.is_expired(today),
+                expires_soon: known.is_expired(soon) && !known.is_expired(today),
             }
         };
         tally.known().failure.iter().enumerate().map(summary).collect()
@@ -118,6 +124,21 @@ impl KnownSummary {
         self.until.is_empty()
     }
 
+    /// One warning about all entries that expire soon.
+    pub fn expiry_warning(all: &[KnownSummary]) -> Option<String> {
+        let due = all.iter().filter(|it| it.expires_soon && it.disuse != Some(Disuse::Gone));
+        let first = due.clone().min_by_key(|it| &it.until)?;
+        let others = match due.count() - 1 {
+            0 => String::new(),
+            more => format!(", and {more} more within a week"),
+        };
+        Some(format!(
+            "the entry for {} expires after {}{others}: fix the bug, or extend `until`",
+            first.title(),
+            first.until
+        ))
+    }
+
     /// The sentence that precedes its `texts`, if it has any.
     pub fn texts_warning(&self) -> Option<String> {
         (!self.texts.is_empty()).then(|| {
@@ -140,8 +161,7 @@ impl KnownSummary {
     }
 }
 
-/// The entries that would accept a group: one for each shrunk scenario that explains some of its
-/// findings, or else that of a bug which it may be, or else one by symptom.
+/// The entries that would accept a group: those of its finished shrinks, or else that of a bug which it may be, or else one by symptom.
 pub fn suggestions(
     key: &GroupKey,
     group: &Group,
@@ -163,23 +183,15 @@ pub fn suggestions(
     }
 
     let names = Vec::from_iter(candidates.iter().map(|it| it.bug.name()));
-    let reason = (!names.is_empty()).then(|| format!("may be: {}", names.join("; ")));
+    let reason = (!names.is_empty()).then(|| format!("{GUESSED_REASON}{}", names.join("; ")));
     let by_symptom = Suggestion { reason, ..Suggestion::by_symptom(signature) };
 
-    let applies = |it: &&ShrinkResult| it.shrunk.is_some() || !it.steps.is_empty();
-    let shrunk = group
-        .shrunk
-        .values()
-        .filter(applies)
-        .filter(|it| group.steps.keys().any(|steps| steps.meet(&it.steps)));
-    let mut all = Vec::from_iter(shrunk.map(|it| Suggestion {
-        needs: it.steps.clone(),
-        is_tentative: !it.is_minimal,
-        ..by_symptom.clone()
-    }));
-
+    let mut all = Vec::from_iter(
+        needs(group).into_iter().map(|needs| Suggestion { needs, ..by_symptom.clone() }),
+    );
     if all.iter().all(|it| it.needs.is_empty()) {
-        let listed = candidates.iter().find(|it| !it.bug.candidate);
+        let explains = |needs| group.steps.keys().all(|steps| steps.meet(needs));
+        let listed = candidates.iter().find(|it| !it.bug.candidate && explains(&it.bug.needs));
         all = vec![listed.map_or(by_symptom, |it| Suggestion::from(&it.bug))];
     }
 
@@ -188,6 +200,64 @@ pub fn suggestions(
             tally.night.refusals(signature).any(|(entry, _)| entry.needs.meet(&it.needs));
     }
     all
+}
+
+/// Lists of needs that together match every finding of a group. An unfinished shrink gives none,
+/// because most of its steps are accidental.
+fn needs(group: &Group) -> Vec<Steps> {
+    let finished = group.shrunk.values().filter(|it| it.is_minimal);
+    let mut all = Vec::from_iter(finished.map(|it| it.steps.clone()));
+
+    // The nearest list loses what a finding has done without.
+    for steps in group.steps.keys() {
+        if let Some(nearest) = all.iter_mut().min_by_key(|it| steps.lack(it).iter().count()) {
+            *nearest = nearest.iter().filter(|it| steps.has(*it)).collect();
+        }
+    }
+    all.retain(|needs| group.steps.keys().any(|it| it.meet(needs)));
+    all
+}
+
+/// The edits with which the known failures accept a group.
+pub fn edits(
+    key: &GroupKey,
+    group: &Group,
+    tally: &Tally,
+    suggestions: &[Suggestion],
+    today: Day,
+) -> Vec<Edit> {
+    let objections = Vec::from_iter(key.signature.iter().flat_map(|it| match key.is_known {
+        true => tally.night.objections(it),
+        false => tally.night.objections_to_entry(it),
+    }));
+    let amendments = Vec::from_iter(objections.iter().filter_map(|it| match it {
+        Objection::Worse { unmasked, .. } => Some(Amendment::Rate(rounded_up(*unmasked))),
+        Objection::Back { returns } => Some(Amendment::Returns(*returns)),
+        Objection::OtherLine => None,
+    }));
+
+    if !key.is_known {
+        return suggestions.iter().map(|it| Edit::Add(it.clone(), amendments.clone())).collect();
+    }
+
+    let mut edits = Vec::new();
+    for &at in &group.known {
+        let entry = &tally.known().failure[at];
+        let is_of_system = entry.until.is_none();
+        if objections.contains(&Objection::OtherLine) || is_of_system && !objections.is_empty() {
+            edits.extend(
+                key.signature.iter().map(|it| Edit::Add(renewal(it, entry), amendments.clone())),
+            );
+        } else {
+            let renewal = entry.is_expired(today).then_some(&Amendment::Renewal);
+            edits.extend(amendments.iter().chain(renewal).map(|it| Edit::Amend(at, *it)));
+        }
+    }
+    edits
+}
+
+fn rounded_up(rate: Rate) -> f64 {
+    (rate.share() * 1e3).ceil() / 1e3
 }
 
 fn renewal(signature: &Signature, entry: &KnownFailure) -> Suggestion {
@@ -212,6 +282,11 @@ pub fn remarks(key: &GroupKey, group: &Group, tally: &Tally) -> Vec<String> {
 }
 
 fn objection(objection: Objection) -> String {
+    if let Objection::Back { returns } = objection {
+        return format!(
+            "it is known, but an earlier soak had called it gone. To accept its return, give its entry `returns = {returns}`"
+        );
+    }
     let Objection::Worse { usual, now, is_stated, unmasked } = objection else {
         return "its entry names another source line, and this build fails on more lines than there are entries".to_owned();
     };
@@ -225,6 +300,56 @@ fn objection(objection: Objection) -> String {
          same. To accept that, give its entry `rate = {}`",
         now.failed,
         plural(now.runs.into(), "random run"),
-        (unmasked.share() * 1e3).ceil() / 1e3
+        rounded_up(unmasked)
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::log::tests::failed;
+    use super::super::log::{Record, ShrinkResult};
+    use super::*;
+    use crate::triage::known::tests::{entries, finding, known};
+    use crate::triage::needs::tests::steps;
+
+    const GAP: &str = "crash: gap";
+
+    #[test]
+    fn needs_come_from_a_finished_shrink_and_hold_for_every_finding() {
+        for (is_minimal, second, expected) in [
+            (true, "kill-all, stall", "any restart, any delay"),
+            (true, "stall", "any delay"),
+            (false, "kill-all, stall", ""),
+        ] {
+            let mut tally = Tally::new(1, entries(&[]));
+            for (run, before) in (0..).zip(["kill-one, stall", second]) {
+                tally
+                    .add(&Record { causes: vec![finding(GAP, before)], ..failed(run, &[GAP]) }, "");
+            }
+            let (signature, needs) = (Some(GAP.into()), steps("any restart, any delay"));
+            tally.add_shrink_result(ShrinkResult {
+                signature,
+                steps: needs,
+                is_minimal,
+                ..Default::default()
+            });
+
+            let (key, group) = tally.groups.first_key_value().unwrap();
+            let all = suggestions(key, group, &tally, &[]).into_iter().map(|it| it.needs);
+            assert_eq!(Vec::from_iter(all), [steps(expected)]);
+        }
+    }
+
+    #[test]
+    fn an_entry_gets_a_warning_in_its_last_week() {
+        let tally = Tally::new(
+            1,
+            known("[[failure]]\nsignature = 'a'\nreason = 'r'\nuntil = 1970-01-10").unwrap(),
+        );
+        let warns = |day: u64| {
+            KnownSummary::expiry_warning(&KnownSummary::all(&tally, &[], (day - 1) * 86_400_000))
+                .is_some()
+        };
+        assert_eq!([3, 4, 10, 11].map(warns), [false, true, true, false]);
+    }
 }

@@ -1,6 +1,7 @@
 //! The rows of the table of causes: this soak's failures, and the earlier ones that it did not see.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use serde::Serialize;
 
@@ -11,8 +12,9 @@ use crate::judge::signature::Signature;
 use crate::search::issue::damage;
 use crate::triage::comparison::{Absence, Comparison, Status};
 use crate::triage::known::Day;
-use crate::triage::memory::Sighting;
+use crate::triage::memory::{Sighting, Track};
 use crate::triage::recurrence::Recurrence;
+use crate::triage::statistics::Rate;
 use crate::words::truncate;
 
 const DAMAGE_CHARS: usize = 160;
@@ -26,6 +28,8 @@ pub struct CauseSummary {
     pub count: u64,
     #[serde(skip_serializing_if = "Rates::is_empty")]
     pub rates: Rates,
+    /// Its rates in the last soaks before this one, the oldest first.
+    pub recent: Vec<Rate>,
     /// Whether some runs omitted a fault that it needs, which lowers the count.
     pub is_damped: bool,
     pub is_known: bool,
@@ -42,6 +46,21 @@ pub struct CauseSummary {
     pub recurrence: Option<Recurrence>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_seen: Option<Sighting>,
+}
+
+/// A cause, or all accepted ones, as text without secrets.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Row {
+    pub cause: String,
+    pub damage: String,
+    pub runs: String,
+    pub status: String,
+    /// One line of rates for each failure.
+    pub recent: Vec<String>,
+    /// Relative to the soak's directory, except in a merge.
+    pub bug_report: Option<PathBuf>,
+    /// A kept run with a `report.html`; likewise.
+    pub run: Option<PathBuf>,
 }
 
 /// For each group that is presented under another: that one.
@@ -61,10 +80,13 @@ pub fn origins(tally: &Tally, today: Day) -> Origins<'_> {
 
 pub fn all(
     tally: &Tally,
-    comparison: &Comparison,
+    comparison: &Comparison<'_>,
     origins: &Origins<'_>,
     today: Day,
 ) -> Vec<CauseSummary> {
+    let recent = |track: Option<&Track>| {
+        tally.night.earlier.as_ref().map(|it| it.recent(track)).unwrap_or_default()
+    };
     let row = |(key, group): (&GroupKey, &Group)| {
         let (signature, first) = (key.signature.as_ref()?, &group.all.first);
         let consequences = origins.iter().filter(|(_, cause)| **cause == key);
@@ -74,6 +96,7 @@ pub fn all(
             damage: truncate(&damage::headline(signature.check(), &first.reason), DAMAGE_CHARS),
             count: group.failures.range(..Record::FIRST_RETRY).count() as u64,
             rates: tally.rates(group),
+            recent: recent(precedent),
             is_damped: !tally.omitted_for(key).is_empty(),
             is_known: key.is_known,
             is_counting: tally.counting(group, today) > 0,
@@ -97,6 +120,7 @@ pub fn all(
             is_known: failure.is_known(),
             status: Some(it.status()),
             recurrence: *recurrence,
+            recent: recent(Some(track)),
             last_seen: Some(track.seen.clone()),
             ..CauseSummary::default()
         }

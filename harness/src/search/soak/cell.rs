@@ -3,17 +3,22 @@
 //! Defaults change between releases, so cells are compared by what the user gave.
 
 use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use results::{PartialSettings, Settings};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
+use crate::run::inputs::normalized;
 use crate::search::without_empty_fields;
 use crate::system::{System, built_in_names, split_version};
 
 /// The keys whose defaults changed while plans did not record [`Given`].
 const MOVED_DEFAULTS: [&str; 6] =
     ["heuristics", "rate", "time_limit", "fault_interval", "fault_duration", "recovery_limit"];
+
+/// The keys whose values may be paths, or lists of them.
+const PATHS: [&str; 3] = ["system", "workload", "upgrade_to"];
 
 /// One combination of the varied values.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -25,6 +30,9 @@ pub struct Cell {
     /// Absent in old plans.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub given: Option<Given>,
+    /// The directory to which its paths are relative; absent in old plans.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub directory: Option<String>,
 }
 
 /// The settings that do not come from whitewater's defaults.
@@ -37,6 +45,17 @@ pub struct Given {
 }
 
 impl Given {
+    /// Without the paths, which the scenarios have too.
+    fn pathless(&self) -> Given {
+        let mut given = self.clone();
+        given
+            .keys
+            .as_object_mut()
+            .into_iter()
+            .for_each(|it| it.retain(|key, _| !PATHS.contains(&key.as_str())));
+        given
+    }
+
     pub fn of(scenario: &PartialSettings) -> Given {
         let set = |it: &PartialSettings| -> Json {
             let (all, keys) = (json!(it), it.keys().into_iter());
@@ -62,7 +81,7 @@ impl PartialEq for Cell {
 }
 
 impl Cell {
-    /// The keys in which the two scenarios differ, except `binary`.
+    /// The keys in which the two scenarios differ, except `binary` and the spelling of paths.
     pub fn differences(&self, other: &Cell) -> BTreeSet<String> {
         // A stored scenario has its newer keys among the options, with the prefix `@`.
         let fields = |cell: &Cell| {
@@ -73,13 +92,38 @@ impl Cell {
         };
 
         let keys = (&fields(self) ^ &fields(other)).into_iter().map(|(key, _)| key);
-        keys.filter(|key| key != "binary").collect()
+        keys.filter(|key| key != "binary" && !self.names_same_files(other, key)).collect()
     }
 
-    /// Whether an earlier cell had the same settings, apart from the heuristics that whitewater chose.
-    pub fn tests_the_same(&self, earlier: &Cell) -> bool {
-        let is_same_request = self.given.is_some() && self.given == earlier.given;
-        self.differences(earlier).iter().all(|key| key == "heuristics" && is_same_request)
+    fn names_same_files(&self, other: &Cell, key: &str) -> bool {
+        let [own, its] = [self, other].map(|cell| {
+            let Settings { system, workload, upgrade_to, .. } = &cell.scenario;
+            let values = [Some(system), Some(workload), upgrade_to.as_ref()];
+            let list = values[PATHS.iter().position(|it| *it == key)?]?;
+            Some(Vec::from_iter(list.split(',').map(|it| cell.spellings(it.trim()))))
+        });
+        let Some((own, its)) = own.zip(its) else { return false };
+        own.len() == its.len()
+            && own.iter().zip(&its).all(|(own, its)| own.iter().any(|it| its.contains(it)))
+    }
+
+    /// A path in its canonical form, and relative to the working directory, which moves with a checkout.
+    fn spellings(&self, name: &str) -> [PathBuf; 2] {
+        let directory =
+            std::path::absolute(self.directory.as_deref().unwrap_or(".")).unwrap_or_default();
+        let (path, plain) = (directory.join(name), normalized(&directory.join(name)));
+        let relative = plain.strip_prefix(&directory).map_or(name.into(), Path::to_owned);
+        [path.canonicalize().unwrap_or(plain), relative]
+    }
+
+    /// The settings that end the comparison with an earlier cell. Heuristics that whitewater chose do not.
+    pub fn changes_since(&self, earlier: &Cell) -> BTreeSet<String> {
+        let [own, its] = [self, earlier].map(|it| it.given.as_ref().map(Given::pathless));
+        let mut keys = self.differences(earlier);
+        if own.is_some() && own == its {
+            keys.remove("heuristics");
+        }
+        keys
     }
 
     /// Whether this cell can use the corpus of an earlier one.
@@ -113,7 +157,12 @@ mod tests {
     fn cell(given: Option<&str>, resolved: &str) -> Cell {
         let keys = |text| toml::from_str::<PartialSettings>(text).unwrap();
         let given = given.map(|it| Given::of(&keys(it)));
-        Cell { name: "default".into(), scenario: keys(resolved).resolve().unwrap(), given }
+        Cell {
+            name: "default".into(),
+            scenario: keys(resolved).resolve().unwrap(),
+            given,
+            directory: None,
+        }
     }
 
     #[test]
@@ -128,6 +177,27 @@ mod tests {
             (cell(None, ""), cell(Some(slow), slow), false),
         ] {
             assert_eq!([now.inherits(&earlier), now.resumes(&earlier)], [continues; 2], "{now:?}");
+        }
+    }
+
+    #[test]
+    fn another_spelling_of_a_path_is_no_change() {
+        let at = |directory: &str, system: &str| Cell {
+            directory: Some(directory.to_owned()),
+            ..cell(None, &format!("system = '{system}'"))
+        };
+        for (directory, system, changes) in [
+            ("/a/b", "./x.toml", 0),
+            ("/a", "b/x.toml", 0),
+            ("/a/b/c", "../x.toml", 0),
+            ("/moved", "/moved/x.toml", 0),
+            ("/a/b", "c/x.toml", 1),
+        ] {
+            assert_eq!(
+                at(directory, system).changes_since(&at("/a/b", "x.toml")).len(),
+                changes,
+                "{system}"
+            );
         }
     }
 }

@@ -1,13 +1,13 @@
 //! The part of a soak's reports that answers whether a change introduced a failure.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::path::Path;
 
 use serde::Serialize;
 
-use super::criteria::Outcome;
+use super::criteria::{Criteria, Outcome};
 use super::plan::Plan;
 use super::suspicions::{LISTED_MAX, Suspicions, scenario_of};
 use super::tally::Tally;
@@ -16,7 +16,7 @@ use crate::search::change::functions::Reach;
 use crate::search::change::inquiry::Conclusion;
 use crate::search::change::report::Report;
 use crate::search::junit::{Status, Suite};
-use crate::triage::attribution::Attribution;
+use crate::triage::attribution::{Attribution, Open, Score, Standing};
 use crate::words::markdown::{code, escaped};
 use crate::words::plural;
 
@@ -42,12 +42,20 @@ pub struct ChangeSummary {
     worth: String,
     #[serde(skip)]
     runs: u64,
+    /// Whether the base could run.
+    #[serde(skip)]
+    has_base: bool,
 }
 
 #[derive(Clone, Debug, Serialize)]
 pub struct ChangeFailure {
     pub signature: Signature,
     pub attribution: Attribution,
+    pub standing: Standing,
+    /// Whether it keeps the soak from passing.
+    pub is_counting: bool,
+    /// The seeds under which only one build had it.
+    pub seeds: Score,
     /// The runs with this signature, and those in which the base had equal findings.
     pub runs: u64,
     pub equal_runs: u64,
@@ -56,71 +64,93 @@ pub struct ChangeFailure {
 }
 
 impl ChangeFailure {
-    fn new(signature: &Signature, runs: u64, all: &Suspicions) -> ChangeFailure {
+    fn new(
+        signature: &Signature,
+        runs: u64,
+        all: &Suspicions,
+        criteria: Criteria,
+    ) -> ChangeFailure {
         let case = all.of(signature);
         let open = case.open.iter().take(LISTED_MAX).map(|it| {
             let shard = all.shards.get(&it.run).cloned().unwrap_or_default();
             let scenario = Some(shard.join(scenario_of(it.run)));
-            Conclusion {
-                scenario,
-                ..Conclusion::undecided(
-                    &it.symptom,
-                    "its trials did not start, or were interrupted",
-                )
-            }
+            Conclusion { scenario, ..Conclusion::undecided(&it.symptom, Open::Unexamined) }
         });
         let mut suspicions = Vec::from_iter(case.concluded.values().cloned().chain(open));
-        suspicions.sort_by_key(|it| Reverse((it.attribution, it.rates.candidate.failed)));
+        suspicions.sort_by_key(|it| Reverse((it.standing(), it.score.candidate, it.trials)));
 
         let suspected =
             BTreeSet::from_iter(case.open.iter().chain(case.concluded.keys()).map(|it| it.run))
                 .len() as u64;
         ChangeFailure {
             signature: signature.clone(),
-            attribution: case.attribution(),
+            attribution: all.standing(signature).into(),
+            standing: all.standing(signature),
+            is_counting: !all.passes(signature, criteria.allows_doubts),
+            seeds: all.seeds(signature),
             runs,
             equal_runs: runs.saturating_sub(suspected),
             suspicions,
         }
     }
 
-    /// `5 runs: 2 findings undecided; equal findings on the base in 3`.
+    /// `5 runs: 2 to 0 in seeds; 4 to 0 in trials; equal findings on the base in 3`.
     pub fn evidence(&self) -> String {
-        let findings = |wanted, words| {
-            let count = self.suspicions.iter().filter(|it| it.attribution == wanted).count();
+        let findings = |count: usize, words| {
             (count > 0).then(|| format!("{} {words}", plural(count as u64, "finding")))
         };
+        let open = |wanted| self.suspicions.iter().filter(|it| it.open == Some(wanted)).count();
+        let matched = self.suspicions.iter().filter(|it| it.attribution == Attribution::InBase);
+        let score = |Score { candidate, base }, words| {
+            (candidate > 0).then(|| format!("{candidate} to {base} in {words}"))
+        };
         let parts = [
-            findings(Attribution::Introduced, "introduced"),
-            findings(Attribution::Undecided, "undecided")
-                .filter(|_| self.attribution == Attribution::Undecided),
-            findings(Attribution::InBase, "at a similar rate on the base"),
+            score(self.seeds, "seeds that only one build fails"),
+            self.suspicions.first().and_then(|it| score(it.score, "trials")),
+            findings(open(Open::NoRecurrence), "did not recur"),
+            findings(open(Open::SharedPart), "on the base too in a part of the run"),
+            findings(open(Open::Unexamined), "not examined")
+                .filter(|_| self.standing != Standing::Introduced),
+            findings(matched.count(), "reproduced on the base"),
             (self.equal_runs > 0)
                 .then(|| format!("equal findings on the base in {}", self.equal_runs)),
         ];
-        format!(
-            "{}: {}",
-            plural(self.runs, "run"),
-            Vec::from_iter(parts.into_iter().flatten()).join("; ")
-        )
+        let runs = plural(self.runs, "run");
+        match Vec::from_iter(parts.into_iter().flatten()).join("; ") {
+            parts if parts.is_empty() => runs,
+            parts => format!("{runs}: {parts}"),
+        }
     }
 }
 
 impl ChangeSummary {
     /// `None` without `--base`.
-    pub fn new(plan: &Plan, tally: &Tally, outcome: Outcome) -> Option<ChangeSummary> {
+    pub fn new(
+        plan: &Plan,
+        tally: &Tally,
+        criteria: Criteria,
+        outcome: Outcome,
+    ) -> Option<ChangeSummary> {
         let (base, suspicions) = plan.base.as_ref().zip(tally.suspicions.as_ref())?;
-        let groups = tally.groups.iter().filter(|(key, _)| !key.is_known);
-        let mut failures = Vec::from_iter(groups.filter_map(|(key, group)| {
-            Some(ChangeFailure::new(key.signature.as_ref()?, group.all.count, suspicions))
-        }));
-        failures.sort_by_key(|it| Reverse((it.attribution, it.runs)));
+        let mut runs = BTreeMap::<_, BTreeSet<u64>>::new();
+        for (key, group) in &tally.groups {
+            let Some(signature) = &key.signature else { continue };
+            if !key.is_known || suspicions.standing(signature) != Standing::InBase {
+                runs.entry(signature).or_default().extend(group.failures.keys());
+            }
+        }
+        let failures = runs
+            .iter()
+            .map(|(it, runs)| ChangeFailure::new(it, runs.len() as u64, suspicions, criteria));
+        let mut failures = Vec::from_iter(failures);
+        failures.sort_by_key(|it| Reverse((it.standing, it.runs)));
 
         let functions = base.functions.reach(&tally.code_coverage);
         let summary = ChangeSummary {
             base: base.name.clone(),
             verdict: String::new(),
             runs: tally.counts.runs,
+            has_base: suspicions.base_problem().is_none(),
             failures,
             worth: base.functions.headline(&functions),
             incomparable: base.functions.problem.clone(),
@@ -131,29 +161,44 @@ impl ChangeSummary {
 
     #[must_use]
     pub fn with_outcome(self, outcome: Outcome) -> ChangeSummary {
-        let result = match (self.count(Attribution::Introduced), self.count(Attribution::Undecided))
-        {
-            (0, 0) if outcome == Outcome::Passed => {
-                format!("The change introduced no failure in {}", plural(self.runs, "run"))
+        let worst = self.failures.first().map_or(Standing::InBase, |it| it.standing);
+        let count = self.failures.iter().filter(|it| it.standing == worst).count() as u64;
+        let (failures, runs) = (plural(count, "failure"), plural(self.runs, "run"));
+        let result = match worst {
+            Standing::Introduced => format!("The change introduced {failures}"),
+            Standing::Lead => format!(
+                "The change is suspected: the soak has {} against it",
+                plural(count, "lead")
+            ),
+            Standing::Uncompared => format!("The base could not be tested for {failures}"),
+            Standing::Doubt if self.has_base => format!(
+                "Nothing points to the change in {runs}, apart from {}",
+                plural(count, "doubt")
+            ),
+            Standing::InBase if outcome == Outcome::Passed => {
+                format!("The change introduced no failure in {runs}")
             }
-            (0, 0) => "The soak neither blames nor clears the change".to_owned(),
-            (0, open) => format!("The change may have introduced {}", plural(open, "failure")),
-            (introduced, _) => format!("The change introduced {}", plural(introduced, "failure")),
+            Standing::Doubt | Standing::InBase => {
+                "The soak neither blames nor clears the change".to_owned()
+            }
         };
         ChangeSummary { verdict: format!("{result}; {}.", self.worth), ..self }
     }
 
-    pub fn count(&self, wanted: Attribution) -> u64 {
-        self.failures.iter().filter(|it| it.attribution == wanted).count() as u64
-    }
-
-    /// One introduced finding of each signature, and the open suspicions of the other signatures.
+    /// The strongest suspicion of each signature, and then all further doubts.
     pub fn reports<'a>(&'a self, folder: &'a Path) -> impl Iterator<Item = Report<'a>> {
-        let conclusions = self.failures.iter().flat_map(|failure| {
-            let shown = if failure.attribution == Attribution::Introduced { 1 } else { usize::MAX };
-            failure.suspicions.iter().filter(|it| it.attribution != Attribution::InBase).take(shown)
-        });
-        conclusions.map(move |conclusion| Report { conclusion, base: &self.base, folder })
+        let firsts =
+            self.failures.iter().filter_map(|it| Some((it.suspicions.first()?, it.standing)));
+        let doubted = self.failures.iter().filter(|it| it.standing < Standing::Lead);
+        let further =
+            doubted.flat_map(|it| it.suspicions.iter().skip(1)).map(|it| (it, it.standing()));
+        let all = firsts.chain(further).filter(|(_, standing)| *standing != Standing::InBase);
+        all.map(move |(conclusion, standing)| Report {
+            conclusion,
+            standing,
+            base: &self.base,
+            folder,
+        })
     }
 
     /// The names of the changed functions that no run reached.
@@ -175,7 +220,15 @@ impl ChangeSummary {
         }
         for failure in &self.failures {
             let title = escaped(&failure.signature.masked().to_string());
-            let _ = writeln!(out, "| {title} | {} | {} |", failure.attribution, failure.evidence());
+            let _ = writeln!(out, "| {title} | {} | {} |", failure.standing, failure.evidence());
+        }
+        if self.failures.first().is_some_and(|it| it.standing == Standing::Doubt) {
+            out += "\nA doubt is a failure that the base lacked under the same seed. It may be a rare regression, or an open bug that the change has moved.";
+            out += if self.failures.iter().any(|it| it.is_counting) {
+                " `--allow-doubts` lets it pass.\n"
+            } else {
+                "\n"
+            };
         }
         out.extend(self.reports(folder).take(DESCRIBED_MAX).map(|it| it.markdown()));
         if self.reports(folder).count() > DESCRIBED_MAX {
@@ -213,9 +266,11 @@ impl ChangeSummary {
                     kind: Some("introduced"),
                     details,
                 },
-                Attribution::Undecided => Status::Error(details),
-                Attribution::InBase => {
-                    Status::Skipped(format!("{}; {}", failure.attribution, failure.evidence()))
+                Attribution::Undecided if failure.is_counting => {
+                    Status::Error(format!("{}\n{details}", failure.standing))
+                }
+                Attribution::Undecided | Attribution::InBase => {
+                    Status::Skipped(format!("{}; {}", failure.standing, failure.evidence()))
                 }
             };
             (failure.signature.masked().to_string(), status)

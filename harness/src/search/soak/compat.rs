@@ -10,7 +10,7 @@ use super::plan::Plan;
 use crate::judge::signature::Signature;
 use crate::search::guide::{Origin, Search};
 use crate::triage::finding::Cause;
-use crate::triage::memory::{Baseline, Memory, Sighting, Since, Soak, Track};
+use crate::triage::memory::{Baseline, Course, Memory, Sighting, Since, Soak, Track};
 
 /// `Record::ineffective_groups`, from the reason of a vacuous run. The wording is that of the
 /// releases that did not record the field, so it must not follow changes to the judge.
@@ -41,7 +41,7 @@ fn remember(memory: &mut Memory, signature: Signature, reason: &str, seen: Sight
     let finding = Cause { signature, reason: reason.to_owned(), ..Cause::default() };
     memory.failures.push(Track {
         finding,
-        lacks_steps: true,
+        course: Course::default(),
         seen,
         looks: 1,
         since: Since::default(),
@@ -74,7 +74,7 @@ impl OldSummary {
     /// Adds the soak in `folder` to the memory of the soaks before it.
     pub fn add_to(self, memory: &mut Memory, folder: &Path, plan: &Plan) {
         let (OldSummary { runs, groups, causes }, began_unix_ms) = (self, plan.began_unix_ms);
-        memory.soaks.insert(Soak { began_unix_ms, first_seed: plan.first_seed, seeds: 0 });
+        memory.soaks.insert(Soak { began_unix_ms, first_seed: plan.first_seed, ..Soak::default() });
         for Entry { signature, status, last_seen, .. } in causes {
             let Some((signature, seen)) = signature.zip(last_seen) else { continue };
             match status.as_deref() {

@@ -3,6 +3,7 @@
 use results::exit_code;
 
 use super::tally::Tally;
+use crate::triage::attribution::Standing;
 use crate::triage::known::Day;
 use crate::triage::recurrence::Presence;
 use crate::triage::statistics::Counts;
@@ -55,13 +56,14 @@ impl Outcome {
     }
 }
 
-/// `--max-undecided` and `--min-runs`.
+/// `--max-undecided`, `--min-runs` and `--allow-doubts`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Criteria {
     /// Maximum fraction of undecided runs.
     pub undecided_max: f64,
     /// Minimum number of decided runs of the current version.
     pub runs_min: u64,
+    pub allows_doubts: bool,
 }
 
 impl Criteria {
@@ -83,6 +85,10 @@ impl Criteria {
             return Some(
                 "no run finished (the soak must last longer than --time-limit)".to_owned(),
             );
+        }
+
+        if let Some(problem) = tally.suspicions.as_ref().and_then(|it| it.base_problem()) {
+            return Some(problem);
         }
 
         let exempt = Criteria::searched_runs(tally) + self.ineffective_runs(tally);
@@ -141,11 +147,19 @@ impl Tally {
     /// The outcome on the given day. `is_complete` is as for [`Criteria::unmet`].
     pub fn outcome(&self, today: Day, criteria: Criteria, is_complete: bool) -> Outcome {
         let has = |presence| self.groups.values().any(|it| self.presence(it, today) == presence);
-        if has(Presence::Present) {
+        let change = self.suspicions.as_ref();
+        let is_blamed = change.is_some_and(|it| it.has(Standing::Introduced));
+        let is_cleared = change
+            .is_none_or(|all| all.signatures().all(|it| all.passes(it, criteria.allows_doubts)));
+
+        if has(Presence::Present) || is_blamed {
             Outcome::Failed
         } else if self.counts.harness_failed > 0 {
             Outcome::HarnessFailed
-        } else if has(Presence::Undecided) || criteria.unmet(self, is_complete).is_some() {
+        } else if has(Presence::Undecided)
+            || !is_cleared
+            || criteria.unmet(self, is_complete).is_some()
+        {
             Outcome::Undecided
         } else {
             Outcome::Passed
@@ -158,7 +172,8 @@ pub mod tests {
     use super::*;
 
     /// The defaults of the flags.
-    pub const DEFAULTS: Criteria = Criteria { undecided_max: 0.01, runs_min: 0 };
+    pub const DEFAULTS: Criteria =
+        Criteria { undecided_max: 0.01, runs_min: 0, allows_doubts: false };
 
     #[test]
     fn a_cell_that_asks_for_faults_needs_an_effective_one() {

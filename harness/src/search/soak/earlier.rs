@@ -1,6 +1,6 @@
 //! Reads the memory of earlier soaks with the same system and settings.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use serde::Deserialize;
@@ -14,6 +14,10 @@ const SOAKS_MAX: usize = 30;
 
 pub const NO_BASELINE: &str = "no earlier soak has these settings, so a known failure that has become more frequent goes unnoticed";
 
+/// The start of a caveat that names the settings which have ended a comparison.
+pub const NOT_COMPARED: &str =
+    "rates are not compared with those of earlier soaks, which differ in";
+
 #[derive(Deserialize)]
 struct Summary {
     memory: Option<Memory>,
@@ -22,14 +26,18 @@ struct Summary {
 /// The memory of the soaks below `folders`; `None` without such a soak.
 pub fn read(folders: &[PathBuf], plan: &Plan, caveats: &mut Vec<String>) -> Option<Memory> {
     let soaks = folders.chunks(1).flat_map(merge::find).flatten();
-    let soaks = BTreeMap::from_iter(soaks.filter_map(|folder| {
+    let mut soaks = BTreeMap::from_iter(soaks.filter_map(|folder| {
         let then = Plan::read(&folder.join("plan.json")).ok()?;
-        let is_same = (then.shard, then.limits, then.cells.len())
-            == (plan.shard, plan.limits, plan.cells.len())
-            && plan.cells.iter().zip(&then.cells).all(|(now, then)| now.tests_the_same(then));
-        (is_same && then.began_unix_ms < plan.began_unix_ms)
+        // The candidate of a comparison may never be merged, and its base is its baseline.
+        let are_nights = then.base.is_none() && plan.base.is_none();
+        (are_nights && then.began_unix_ms < plan.began_unix_ms)
             .then_some(((then.began_unix_ms, folder), then))
     }));
+
+    // The other shards of a night are no earlier soaks.
+    soaks.retain(|_, then| then.shard == plan.shard || then.shard.of != plan.shard.of);
+    let nearest = soaks.values().rev().map(|it| changes(plan, it)).min_by_key(BTreeSet::len);
+    soaks.retain(|_, then| changes(plan, then).is_empty());
 
     // The latest soak usually covers all the others.
     let (mut all, mut old) = (Memory::default(), Vec::new());
@@ -56,7 +64,28 @@ pub fn read(folders: &[PathBuf], plan: &Plan, caveats: &mut Vec<String>) -> Opti
         summary.add_to(&mut migrated, &folder, &then);
     }
     all.absorb(migrated);
+
+    let search = plan.setting().search();
+    let of_search = all.baselines.iter().map(|it| &it.search ^ &search).min_by_key(BTreeSet::len);
+    let of_search =
+        of_search.into_iter().flatten().map(|it| format!("the heuristic or alarm {it}"));
+    let changed = Vec::from_iter(nearest.into_iter().flatten().chain(of_search));
+    if !changed.is_empty() {
+        caveats.push(format!("{NOT_COMPARED} {}", changed.join(", ")));
+    }
     (!all.soaks.is_empty()).then_some(all)
+}
+
+/// The settings that keep a soak from being compared with an earlier one.
+fn changes(now: &Plan, then: &Plan) -> BTreeSet<String> {
+    let flags = [
+        ("--shard", now.shard != then.shard),
+        ("their thresholds", now.limits != then.limits),
+        ("--vary", now.cells.len() != then.cells.len()),
+    ];
+    let flags = flags.into_iter().filter(|(_, differs)| *differs).map(|(name, _)| name.to_owned());
+    let keys = now.cells.iter().zip(&then.cells).flat_map(|(now, then)| now.changes_since(then));
+    flags.chain(keys).collect()
 }
 
 #[cfg(test)]

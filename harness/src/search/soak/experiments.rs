@@ -14,7 +14,7 @@ use super::tally::Tally;
 use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
 use crate::search::shrink::explicit;
-use crate::triage::experiment::{is_explained, removal};
+use crate::triage::experiment::{calms, is_explained, removal};
 use crate::triage::needs::{Steps, supplies};
 
 /// An experiment starts only while the other runs have taken this many times as long.
@@ -47,6 +47,8 @@ pub struct Planned {
 #[derive(Clone, Copy, Default)]
 struct Spent {
     trials: usize,
+    /// Whether one of them was without faults.
+    was_calm: bool,
     time: Duration,
 }
 
@@ -113,7 +115,7 @@ impl Experiments {
             for signature in untried.iter().filter(|it| is_due(it)) {
                 let spent = self.spent.get(signature).copied().unwrap_or_default();
                 if has_time(spent, record.cell)
-                    && let Some(experiment) = design(tally, record, signature, spent.trials)
+                    && let Some(experiment) = design(tally, record, signature, spent)
                 {
                     let rank = (!is_unexplained(tally, record, signature), spent.trials, at);
                     choices.push((rank, experiment));
@@ -124,21 +126,27 @@ impl Experiments {
         let ((.., at), experiment) = choices.into_iter().min_by_key(|(rank, _)| *rank)?;
         let Subject { record, folder, untried } = &mut self.subjects[at];
         untried.retain(|it| *it != experiment.signature);
-        self.spent.entry(experiment.signature.clone()).or_default().trials += 1;
+        let spent = self.spent.entry(experiment.signature.clone()).or_default();
+        spent.trials += 1;
+        spent.was_calm |= calms(&steps_of(record, &experiment.signature), &experiment.without);
         self.in_use = Some(record.run);
         Some(Planned { experiment, original: record.clone(), folder: folder.clone() })
     }
+}
+
+fn steps_of<'a>(record: &'a Record, signature: &Signature) -> Vec<&'a Steps> {
+    record.findings().filter(|it| it.signature == *signature).map(|it| &it.steps).collect()
 }
 
 fn design(
     tally: &Tally,
     record: &Record,
     signature: &Signature,
-    turn: usize,
+    spent: Spent,
 ) -> Option<Experiment> {
     let explanations = Some(explanations(tally, record, signature)).filter(|it| !it.is_empty())?;
-    let findings = record.findings().filter(|it| it.signature == *signature);
-    let without = removal(&Vec::from_iter(findings.map(|it| &it.steps)), &explanations, turn)?;
+    let without =
+        removal(&steps_of(record, signature), &explanations, spent.trials, !spent.was_calm)?;
     Some(Experiment { of: record.run, signature: signature.clone(), without, has_stayed: false })
 }
 
@@ -213,18 +221,19 @@ mod tests {
 
     #[test]
     fn experiments_stay_within_a_sixth_of_the_time_and_within_their_budget() {
-        let count = |budget| {
+        let count = |budget, faults| {
             let known = entries(&["signature = 'crash: gap'\nneeds.faults = ['kill']"]);
             let (mut all, mut tally) = (Experiments::default(), Tally::new(1, known));
             let made = (0..99).filter_map(|run| {
-                add(&mut all, &mut tally, run, "kill-one");
+                add(&mut all, &mut tally, run, faults);
                 let planned = all.next(&tally, |_| budget, true, false)?;
                 all.add_time(Some(&planned.experiment), MINUTE);
                 Some(run)
             });
             made.count()
         };
-        assert_eq!([0, 3, 99].map(|it| count(MINUTE * it)), [0, 3, 20]);
+        assert_eq!([0, 3, 99].map(|it| count(MINUTE * it, "kill-one, stall")), [0, 3, 20]);
+        assert_eq!(count(MINUTE * 99, "kill-one"), 1);
     }
 
     #[test]

@@ -2,7 +2,8 @@
 //!
 //! Random faults overlap, so a few runs draw one that cannot act: a reset during a partition, or a
 //! transfer without a quorum. The soak has still tested that group if it took effect in most runs.
-//! Likewise, a drawn profile can leave the cluster no time to serve, or no fault that applies.
+//! Likewise, the drawn faults can leave the cluster no time to serve, and a drawn profile no fault
+//! that applies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,12 +16,17 @@ use super::log::Record;
 
 /// At most one run in ten is exempt. More would suggest a defect of the system or the scenario.
 const RUNS_PER_EXEMPTION: u64 = 10;
+/// The same for starved runs, of which a correct system with slow elections has one in ten.
+const RUNS_PER_STARVED_RUN: u64 = 4;
 
 /// Counts how often each fault group took effect, for one cell and one version of the system.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Ineffective {
     /// Runs from a fresh seed. Branches are not counted, because they repeat their parent's faults.
     runs: u64,
+    starved: u64,
+    /// The vacuous runs of the base; `None` without `--base`.
+    of_base: Option<u64>,
     /// By group: the decided runs in which it took effect, minus the runs that it left undecided.
     balance: BTreeMap<String, i64>,
     /// The number of undecided runs for each set of ineffective groups.
@@ -33,12 +39,15 @@ impl Ineffective {
             return;
         }
         self.runs += 1;
+        if let Some(base) = &record.base {
+            *self.of_base.get_or_insert(0) += u64::from(base.is_vacuous);
+        }
         let faults = record.faults.iter().flatten().filter(|(_, counts)| counts.effective > 0);
         let effective: BTreeSet<String> = faults.map(|(it, _)| kind_of(it).to_owned()).collect();
         if matches!(record.verdict, Overall::Valid | Overall::Violation) {
             self.vote(&effective, 1);
         } else if record.is_starved && record.undecided == ["vacuity"] {
-            *self.missed.entry(BTreeSet::new()).or_default() += 1;
+            self.starved += 1;
         } else if let Some(groups) = missed_groups(record).filter(|_| !effective.is_empty()) {
             self.vote(&groups, -1);
             *self.missed.entry(groups).or_default() += 1;
@@ -51,11 +60,17 @@ impl Ineffective {
         }
     }
 
-    /// The number of undecided runs whose ineffective groups all took effect in most runs.
+    /// The number of undecided runs that were starved, or whose ineffective groups all took effect in
+    /// most runs.
     pub fn exempt(&self) -> u64 {
         let is_tested = |group: &String| self.balance[group] > 0;
         let tested = self.missed.iter().filter(|(groups, _)| groups.iter().all(is_tested));
-        tested.map(|(_, runs)| runs).sum::<u64>().min(self.runs.div_ceil(RUNS_PER_EXEMPTION))
+        let few = self.runs.div_ceil(RUNS_PER_EXEMPTION);
+
+        // Many more than the base has would be a loss of availability.
+        let starved = self.starved.min(self.of_base.map_or(u64::MAX, |it| it + few));
+        tested.map(|(_, runs)| runs).sum::<u64>().min(few)
+            + starved.min(self.runs.div_ceil(RUNS_PER_STARVED_RUN))
     }
 }
 
@@ -125,14 +140,14 @@ mod tests {
     }
 
     #[test]
-    fn a_few_runs_may_be_starved_by_a_drawn_pace() {
+    fn a_few_runs_may_be_starved_by_their_faults() {
         let starved = |is_starved| Record {
             is_starved,
             ineffective_groups: Some(BTreeSet::new()),
             ..missed()
         };
-        assert!(passes(&[(starved(true), 2), (tested(), 18)]));
-        assert!(!passes(&[(starved(true), 3), (tested(), 17)]));
+        assert!(passes(&[(starved(true), 5), (tested(), 15)]));
+        assert!(!passes(&[(starved(true), 6), (tested(), 14)]));
         assert!(!passes(&[(starved(false), 2), (tested(), 18)]));
     }
 

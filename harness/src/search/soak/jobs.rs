@@ -16,7 +16,7 @@ use super::plan::Plan;
 use super::shrinker::Shrinker;
 use super::store::FirstFailure;
 use super::summary::Problem;
-use super::suspicions::Suspicion;
+use super::suspicions::BaseRun;
 use super::{downtime, experiments};
 use crate::host::machine;
 use crate::judge::UNEXPECTED_EXIT;
@@ -98,6 +98,8 @@ pub struct RunJob {
     pub proposal: Proposal,
     pub change: Change,
     pub syscalls_max: Option<u64>,
+    /// Whether the base runs it too, even if it passes.
+    pub is_paired: bool,
     /// Directories of earlier runs. The job deletes them, to keep that I/O off the scheduler's thread.
     pub garbage: Vec<PathBuf>,
 }
@@ -107,7 +109,7 @@ pub enum Job {
     /// A failure to shrink, the number of its run's signatures that were shrunk before, and whether
     /// its backend is deterministic.
     Shrink(FirstFailure, usize, bool),
-    Inquiry(InquiryJob),
+    Inquiry(Box<InquiryJob>),
 }
 
 /// A run that has ended.
@@ -123,10 +125,17 @@ pub struct Ran {
     pub took: Duration,
 }
 
+/// A visit to a suspicion that has ended.
+pub struct Visited {
+    pub job: InquiryJob,
+    pub result: anyhow::Result<Conclusion>,
+    pub took: Duration,
+}
+
 pub enum Output {
     Run(Box<Ran>),
     Shrink(Option<Box<ShrinkResult>>),
-    Inquiry(Suspicion, Box<anyhow::Result<Conclusion>>),
+    Inquiry(Box<Visited>),
 }
 
 impl Job {
@@ -140,12 +149,13 @@ impl Job {
                     setup.shrinker.shrink(&failure, earlier, folder, is_deterministic, is_over);
                 Output::Shrink(result.map(Box::new))
             }
-            Job::Inquiry(job) => {
-                let cell = plan.cell_of(job.suspicion.run);
+            Job::Inquiry(mut job) => {
+                let (cell, began) = (plan.cell_of(job.suspicion.run), Instant::now());
                 let result = setup.on_both(cell, &setup.prepared[cell], running, |builds| {
                     job.run(builds, folder, setup.budget(cell), setup.left())
                 });
-                Output::Inquiry(job.suspicion, Box::new(result.expect("a suspicion has a base")))
+                let result = result.expect("a suspicion has a base");
+                Output::Inquiry(Box::new(Visited { job: *job, result, took: began.elapsed() }))
             }
         }
     }
@@ -154,7 +164,7 @@ impl Job {
 impl RunJob {
     /// Makes the run below `running`, and reads its results.
     fn run(self, setup: &Setup<'_>, plan: &Plan, running: &Path) -> Ran {
-        let RunJob { mut place, proposal, change, syscalls_max, garbage } = self;
+        let RunJob { mut place, proposal, change, syscalls_max, is_paired, garbage } = self;
         garbage.into_iter().for_each(|it| _ = std::fs::remove_dir_all(it));
 
         let began = Instant::now();
@@ -177,8 +187,8 @@ impl RunJob {
             let run = prepared.repeat(proposal.origin.seed, 1, running, interrupts, &mut watcher);
             let repeated = setup.runtime.block_on(run)?;
 
-            let has_failed = |run: &&Finished| matches!(&run.result, RunResult::Judged(it) if it.verdict == Overall::Violation);
-            if let Some(run) = repeated.runs.first().filter(has_failed) {
+            let has_failed = |run: &&Finished| matches!(&run.result, RunResult::Judged(it) if matches!(it.verdict, Overall::Violation | Overall::Unknown));
+            if let Some(run) = repeated.runs.first().filter(|it| is_paired || has_failed(it)) {
                 compared =
                     setup.on_both(place.cell, prepared, running, |it| it.compare(run)).flatten();
             }
@@ -201,6 +211,8 @@ impl RunJob {
                 place.record(Overall::HarnessFailure, reason.clone())
             }
         };
+        record.base = compared.as_ref().map(|it| BaseRun::of(&it.pair, is_paired));
+        let compared = compared.filter(|_| record.verdict == Overall::Violation);
         record.suspects = compared.as_ref().map(|it| it.pair.suspects());
         let compared = compared.filter(|_| record.suspects != Some(Vec::new()));
         Ran {

@@ -219,6 +219,8 @@ impl Soak {
         nights.extend((!fresh).then(|| out.clone()));
         if let Err(error) = store.log_earlier(&nights) {
             frontend.note(&storage::explain(&error));
+        } else if has_nights && !bases.is_empty() {
+            frontend.note("--earlier has no effect with --base, which supplies the rates");
         } else if has_nights && store.tally().night.earlier.is_none() {
             frontend.note("--earlier has no soak with this system and these settings");
         }

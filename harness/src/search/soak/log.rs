@@ -89,6 +89,9 @@ pub struct Record {
     /// Whether the search drew the profile, and too few operations succeeded or no fault took effect.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_starved: bool,
+    /// If the base ran it too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub base: Option<super::suspicions::BaseRun>,
     /// The syscalls of a traced run that no crash cut short, and whether it had episodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub work: Option<Work>,
@@ -434,6 +437,7 @@ pub mod tests {
             last_burst: BTreeSet::new(),
             new_states: None,
             is_starved: false,
+            base: None,
             cpu_ms: None,
             cell: 0,
             seed: 100 + run,

@@ -8,20 +8,22 @@ use std::time::Duration;
 use results::Span;
 
 use super::acceptance::{Disuse, KnownSummary};
-use super::causes::CauseSummary;
+use super::earlier::NOT_COMPARED;
 use super::features::Kind;
 use super::junit::is_flaky;
 use super::log::{FaultTally, ShrinkResult};
 use super::repeat;
 use super::summary::{GroupSummary, PatternSummary, State, Summary};
-use super::tally::{FailureRate, Rates};
+use super::table::{self, of_builds, percent};
+use super::tally::FailureRate;
 use crate::host::shell::quoted;
 use crate::judge::unchecked_text;
 use crate::manifest::Listing;
+use crate::search::change::base::UNCOMPARED;
 use crate::triage::comparison::Status;
 use crate::triage::known::utc;
 use crate::words::markdown::{code, escaped};
-use crate::words::{plural, successes, truncate};
+use crate::words::{shown, successes, truncate};
 
 /// The maximum number of cells listed. `summary.json` has all of them.
 const CELLS_MAX: usize = 100;
@@ -47,7 +49,12 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     }
 
     out.extend(summary.change.iter().map(|it| it.markdown(folder)));
-    out += &causes_table(&summary.causes, summary.runs);
+    out += &table::markdown(&summary.table);
+    if let Some(command) = accept_command(summary, folder) {
+        let _ = write!(out, "\n{ACCEPT_ADVICE} {}\n", code(&command));
+    }
+    out.extend(warnings(summary).iter().map(|it| format!("\nWarning: {}.\n", escaped(it))));
+    out += "\n<details><summary>Details, and what was tested</summary>\n";
 
     let follows = |it: &GroupSummary, cause: &GroupSummary| {
         it.follows.is_some() && it.follows == cause.signature && it.is_known == cause.is_known
@@ -96,6 +103,9 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             );
         }
 
+        let folded = table::accepted(summary).into_iter().map(|it| table::row(it, summary, folder));
+        out += &table::markdown(&Vec::from_iter(folded));
+
         let accepted = groups(|group| group.is_known && group.counting == 0);
         if !accepted.is_empty() {
             out += "\n| accepted signature | runs | first seed | complete record |\n|---|---|---|---|\n";
@@ -129,8 +139,6 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
         );
     }
 
-    // A pull request shows only what concerns its change.
-    out.extend(summary.change.as_ref().map(|_| "\n<details><summary>What was tested</summary>\n"));
     if !summary.undecided_groups.is_empty() {
         out +=
             "\n## Undecided runs\n\n| checks | runs | first seed | reason |\n|---|---|---|---|\n";
@@ -227,43 +235,31 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     if let Some(report) = &summary.code_coverage {
         out += &super::coverage_markdown::section(report, summary.state);
     }
-    out.extend(summary.change.as_ref().map(|_| "\n</details>\n"));
-    out
+    out + "\n</details>\n"
 }
 
-/// The table of causes, for a soak of so many runs.
-fn causes_table(causes: &[CauseSummary], runs: u64) -> String {
-    let row = |cause: &CauseSummary| {
-        let known = match (cause.is_known, cause.is_counting) {
-            (true, true) => " (**no longer accepted**)",
-            (true, false) => " (known)",
-            (false, _) => "",
-        };
-        let later = String::from_iter(
-            cause.consequences.iter().map(|it| format!("; then {}", it.masked())),
-        );
-        let evidence = match cause.recurrence {
-            Some(it) => format!(": {it}"),
-            None if cause.is_of_experiment => ", in an experiment".to_owned(),
-            None if cause.count == 0 && !cause.damage.is_empty() => ", in a retry".to_owned(),
-            None => String::new(),
-        };
-        let rate = match cause.rates.is_empty() {
-            true => format!("{} of {runs}", cause.count),
-            false => of_builds(&cause.rates),
-        };
-        let rate = rate + if cause.is_damped { ", damped" } else { "" };
-        format!(
-            "| {}{known} | {} | {} | {}{evidence} |\n",
-            escaped(&cause.signature.masked().to_string()),
-            escaped(&(cause.damage.clone() + &later)),
-            escaped(&rate),
-            cause.status.map_or("no earlier soak", Into::into),
-        )
-    };
+pub const ACCEPT_ADVICE: &str =
+    "To accept these failures until they are fixed, pass this copy with --known:";
 
-    let head = "\n| cause | damage | runs | since earlier soaks |\n|---|---|---|---|\n";
-    causes.first().map(|_| head.to_owned()).into_iter().chain(causes.iter().map(row)).collect()
+/// The command that accepts a soak's failures.
+pub fn accept_command(summary: &Summary, folder: &Path) -> Option<String> {
+    let written = summary.known_file.as_ref().filter(|_| summary.counting().next().is_some())?;
+    let here = std::env::current_dir().unwrap_or_default();
+    let own = summary.known_source.as_ref().map(|it| shown(it.strip_prefix(here).unwrap_or(it)));
+
+    // A file that this soak has not read must not be overwritten unasked.
+    let (flag, own) = own.map_or((" -i", "known.toml".to_owned()), |it| ("", it));
+    Some(format!("cp{flag} {} {}", shell_path(folder, written), quoted(&own)))
+}
+
+/// What may make a later night red, or this one wrongly green.
+pub fn warnings(summary: &Summary) -> Vec<String> {
+    let ended = summary
+        .caveats
+        .iter()
+        .filter(|it| it.starts_with(NOT_COMPARED) || it.starts_with(UNCOMPARED))
+        .cloned();
+    ended.chain(KnownSummary::expiry_warning(&summary.known_failures)).collect()
 }
 
 /// The operations and faults of all runs, and the properties that they did not check.
@@ -434,11 +430,6 @@ pub fn frequency(group: &GroupSummary) -> String {
     )
 }
 
-fn of_builds(rates: &Rates) -> String {
-    let rates = rates.iter().map(|(name, it)| format!("{} of {} with {name}", it.failed, it.runs));
-    Vec::from_iter(rates).join(", ")
-}
-
 fn is_shrunk(group: &GroupSummary) -> bool {
     group.shrunk.as_ref().is_some_and(|shrink_result| shrink_result.shrunk.is_some())
 }
@@ -469,17 +460,6 @@ pub fn size(shrink_result: &ShrinkResult) -> String {
 pub fn other_needs(split: &ShrinkResult) -> String {
     let needs = if split.steps.is_empty() { size(split) } else { split.steps.to_string() };
     format!("it may be several bugs, since it also occurs after {needs}")
-}
-
-/// A fraction as a percentage with two significant digits.
-fn percent(share: f64) -> String {
-    let percent = share * 100.0;
-    let digits = if percent >= 10.0 || percent == 0.0 {
-        0
-    } else {
-        (1.0 - percent.log10().floor()) as usize
-    };
-    format!("{percent:.digits$} %")
 }
 
 /// The versions on which a failure occurred, and the state of its reruns. `None` if the soak tested
@@ -514,23 +494,14 @@ pub fn shrink_command(group: &GroupSummary, kept: &str) -> String {
 /// fixed.
 fn suggested_entries(summary: &Summary, groups: &[&GroupSummary]) -> String {
     let mut out =
-        "\n## To accept them until they are fixed\n\nCopy the entries to accept into the \
+        "\n## To accept them until they are fixed\n\nTo accept only some, copy their entries into the \
          `--known` file:\n\n```toml\n"
             .to_owned();
     let mut listed = BTreeSet::new();
     let entries =
         groups.iter().flat_map(|it| &it.suggestions).map(|it| it.text(summary.updated_unix_ms));
     out += &Vec::from_iter(entries.filter(|it| listed.insert(it.clone()))).join("\n");
-    out += "```\n";
-
-    for group in groups.iter().filter(|it| it.unexplained > 0 && !it.suggestions.is_empty()) {
-        let (findings, title) = (plural(group.unexplained, "finding"), escaped(&group.title));
-        let _ = write!(
-            out,
-            "\nThese needs leave {findings} of {title} unexplained. The next soak that has one fails, and shrinks it.\n"
-        );
-    }
-    out
+    out + "```\n"
 }
 
 fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
@@ -665,91 +636,4 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use results::Overall;
-
-    use super::super::criteria::tests::DEFAULTS;
-    use super::super::log::Record;
-    use super::super::log::tests::{failed, record};
-    use super::super::plan::Shard;
-    use super::super::plan::tests::plan;
-    use super::super::summary::tests::{summary, summary_of};
-    use super::super::tally::Tally;
-    use super::*;
-
-    #[test]
-    fn the_page_lists_new_known_and_undecided_runs() {
-        let text = page(&summary(), Path::new("soaks/x"));
-        for expected in [
-            "# whitewater soak: failed\n\n100 runs in ",
-            ", 1 kind of failure, known ones in 1 run, 1.0 % undecided (limit 1 %).",
-            "## linearizable\n\na \\| b &lt;7\n\n- 2 runs: 2.0 % (95 % confidence interval: 0.55 % to 7.0 %)\n",
-            "- shrunk to 2 fault events, 7 operations: `whitewater run \
-             soaks/x/failures/linearizable/shrunk.toml`",
-            "| liveness | 1 | 2999-01-31 | bug &lt;7> | by symptom alone |\n| log-matching | none: does it still occur?",
-            "| vacuity | 1 | 113 |",
-            "- Caveat: n1 wrote /srv/db",
-            "| cell=1 | 50 | 3 | 1 |",
-        ] {
-            assert!(text.contains(expected), "no {expected:?} in {text}");
-        }
-    }
-
-    #[test]
-    fn each_build_has_its_own_rate() {
-        let (plan, mut tally) = (plan(1, None, Shard::WHOLE), Tally::new(1, Default::default()));
-        for run in 0..10 {
-            let record = match run {
-                0..3 => failed(run, &["crash: gap"]),
-                _ => record(run, Overall::Valid, &[]),
-            };
-            let system = if run < 5 { "old" } else { "new" }.to_owned();
-            tally.add(&Record { system, ..record }, "default");
-        }
-
-        let text = page(&Summary::new(&plan, &tally, State::Ended, 9, DEFAULTS), Path::new("x"));
-        assert!(text.contains("- 3 runs: 0 of 5 with new, 3 of 5 with old\n"), "{text}");
-        assert!(!text.contains("30 %") && !text.contains("3 of 10"), "{text}");
-    }
-
-    #[test]
-    fn every_signature_is_on_the_page_and_suggested_by_itself() {
-        let both = ["log-matching: different-entries", "stream: lost-message"];
-        let text = page(&summary_of(&[&both, &["crash: gap", "replicas: leases"]]), Path::new("x"));
-        for expected in [
-            "2 kinds of failure, known ones in 1 run",
-            "## stream: lost-message\n\nwhy stream: lost-message\n",
-            "signature = \"stream: lost-message\"\nreason",
-            "| replicas: leases | 1 | 101 | x/kept/1 |",
-        ] {
-            assert!(text.contains(expected), "no {expected:?} in {text}");
-        }
-        assert!(!text.contains("may_violate ="), "{text}");
-    }
-
-    #[test]
-    fn a_signature_lists_a_few_of_its_messages_as_they_were() {
-        let (plan, mut tally) = (plan(1, None, Shard::WHOLE), Tally::new(1, Default::default()));
-        for (run, name) in (0..).zip('a'..='z') {
-            let mut record = failed(run, &["crash: gap"]);
-            record.causes[0].reason = format!("entry 7 of {name}");
-            tally.add(&record, "default");
-        }
-
-        let text = page(&Summary::new(&plan, &tally, State::Ended, 9, DEFAULTS), Path::new("x"));
-        assert_eq!(text.matches("\n| entry 7 of ").count(), PATTERNS_MAX, "{text}");
-    }
-
-    #[test]
-    fn paths_stay_inside_their_code_spans() {
-        let text = page(&summary(), Path::new("`a``\n\u{1b}"));
-        assert!(text.contains(r"record: ``` `a``\n\u{1b}/failures/linearizable/9 ```"), "{text}");
-        assert!(text.contains(r"``` whitewater run $'`a``\x0a\x1b/failures/"), "{text}");
-    }
-
-    #[test]
-    fn percentages_have_two_significant_digits() {
-        let texts = [0.0, 0.5, 0.034, 0.0021, 0.000_04, 1.0].map(percent);
-        assert_eq!(texts, ["0 %", "50 %", "3.4 %", "0.21 %", "0.0040 %", "100 %"]);
-    }
-}
+mod tests;

@@ -53,6 +53,7 @@ pub mod store;
 mod strategy;
 pub mod summary;
 mod suspicions;
+mod table;
 pub mod tally;
 mod texts;
 mod unexamined;

@@ -121,6 +121,7 @@ impl Place {
             last_burst: Default::default(),
             new_states: None,
             is_starved: false,
+            base: None,
             cpu_ms: None,
             system,
             verdict,

@@ -246,7 +246,8 @@ pub fn cells(
             }
             scenario.time_limit.0 = limit;
         }
-        Ok(Cell { name, scenario, given })
+        let directory = std::env::current_dir().ok().map(|it| it.display().to_string());
+        Ok(Cell { name, scenario, given, directory })
     };
     combined.into_iter().map(cell).collect()
 }
@@ -448,8 +449,12 @@ pub mod tests {
 
     /// A plan whose cells all have the default scenario.
     pub fn plan(cells: usize, runs: Option<u64>, shard: Shard) -> Plan {
-        let cell =
-            |at| Cell { name: format!("cell={at}"), scenario: Settings::default(), given: None };
+        let cell = |at| Cell {
+            name: format!("cell={at}"),
+            scenario: Settings::default(),
+            given: None,
+            directory: None,
+        };
         let cells = (0..cells).map(cell).collect();
         Plan { cells, first_seed: 100, is_seed_given: true, runs, shard, ..Plan::empty(0) }
     }

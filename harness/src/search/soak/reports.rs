@@ -1,14 +1,14 @@
 //! Writes the reports of a soak or a merge, and the scenario files that they cite.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use results::run_dir::link_latest;
 use results::{Error, RunDir, RunId, write_atomically};
 
 use super::plan::Plan;
 use super::summary::{State, Summary, scenario_of};
-use super::{code_coverage, junit, markdown};
+use super::{code_coverage, junit, markdown, table};
 use crate::secrets::seen;
 
 pub(super) fn io(doing: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Error {
@@ -31,6 +31,28 @@ pub fn write_scenarios(folder: &Path, plan: &Plan) -> Result<(), Error> {
         write_atomically(&folder.join(scenario_of(at)), text.as_bytes())?;
     }
     Ok(())
+}
+
+/// Adds to a summary what depends on the files in its folder.
+pub fn located(summary: Summary, folder: &Path) -> Summary {
+    // A merge has made none of its runs itself.
+    let kept = summary.groups.iter().filter_map(|it| it.kept.as_ref());
+    kept.flat_map(|it| RunDir::open(&folder.join(it))).for_each(|it| seen::add_run(&it));
+
+    // The folder of a merge may hold the user's files.
+    let is_merge = summary.state == State::Merged;
+    let ours = is_merge.then(|| Reported::read(folder)?.known_file).flatten();
+    let is_free = |name: &PathBuf| match folder.join(name).canonicalize() {
+        Err(_) => true,
+        Ok(path) => {
+            Some(path) != summary.known_source && (!is_merge || Some(name) == ours.as_ref())
+        }
+    };
+    let numbered = (2..).map(|it| format!("known.{it}.toml").into());
+    let name = [PathBuf::from("known.toml")].into_iter().chain(numbered).find(is_free);
+
+    let known_file = name.filter(|_| summary.known_text.is_some());
+    Summary { table: table::rows(&summary, folder), known_file, ..summary }
 }
 
 /// Writes the reports into a folder.
@@ -56,9 +78,9 @@ pub fn write_reports(folder: &Path, summary: &Summary) -> Result<(), Error> {
     let report = summary.code_coverage.as_ref().filter(|_| summary.state != State::Running);
     code_coverage::export(folder, &summary.functions, report)?;
 
-    // A merge has made none of its runs itself.
-    let kept = summary.groups.iter().filter_map(|it| it.kept.as_ref());
-    kept.flat_map(|it| RunDir::open(&folder.join(it))).for_each(|it| seen::add_run(&it));
+    if let Some((name, text)) = summary.known_file.as_ref().zip(summary.known_text.as_ref()) {
+        write_atomically(&folder.join(name), text.as_bytes())?;
+    }
 
     // The report's commands are meant to be run from the soak's working directory.
     let here = std::env::current_dir().unwrap_or_default();
@@ -99,6 +121,7 @@ pub struct Reported {
     pub state: String,
     pub runs: u64,
     pub problem: Option<String>,
+    known_file: Option<PathBuf>,
 }
 
 impl Reported {

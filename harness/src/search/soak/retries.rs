@@ -39,7 +39,7 @@ impl Retries {
         while let Some((failure, track @ Track { seen, .. })) = waiting.first_key_value() {
             let has_time =
                 self.began.get_or_insert_with(Instant::now).elapsed() < budget(seen.cell);
-            if has_time && !night.has_row(failure) {
+            if has_time && !track.course.is_gone && !night.has_row(failure) {
                 let run = tally.next_extra(plan, seen.cell)?;
                 if !night.has_retried(seen.cell, &seen.origin) {
                     return Some(Retry { run, origin: seen.origin.clone() });

@@ -5,6 +5,7 @@
 //! <out>/<id>/plan.json           the cells, seeds and limits
 //!            runs.jsonl          a line for each finished run
 //!            summary.json, summary.md, junit.xml    the reports
+//!            known.toml          the known failures that accept this soak
 //!            coverage.json.zst, coverage.lcov, coverage.html    the functions reached
 //!            cells/<n>.toml      the scenario of each combination
 //!            branches/<run>.toml the scenario of each branch that a report names
@@ -33,7 +34,7 @@ use super::groups::{Group, GroupKey, KeptRun};
 use super::log::{Inquiry, Line, Record, RunLog, ShrinkResult, read};
 use super::pattern;
 use super::plan::Plan;
-use super::reports::{Reported, io, write_reports, write_scenarios};
+use super::reports::{Reported, io, located, write_reports, write_scenarios};
 use super::summary::{State, Summary};
 use super::tally::Tally;
 use crate::judge::signature::Signature;
@@ -531,7 +532,7 @@ impl Store {
         let memory = super::earlier::read(folders, &self.plan, &mut caveats);
         let needs_baseline =
             self.tally.known().failure.iter().any(|it| it.until.is_some() && it.rate.is_none());
-        if memory.is_none() && needs_baseline {
+        if memory.is_none() && needs_baseline && self.plan.base.is_none() {
             caveats.push(super::earlier::NO_BASELINE.to_owned());
         }
         caveats.iter().try_for_each(|it| self.log_caveat(it))?;
@@ -648,7 +649,7 @@ impl Store {
     }
 
     pub fn summary(&self, state: State, now_unix_ms: u64, criteria: Criteria) -> Summary {
-        Summary::new(&self.plan, &self.tally, state, now_unix_ms, criteria)
+        located(Summary::new(&self.plan, &self.tally, state, now_unix_ms, criteria), &self.folder)
     }
 }
 

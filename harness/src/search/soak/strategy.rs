@@ -8,8 +8,8 @@ use results::{Overall, RunDir, exit_code};
 
 use super::experiments::{self, Experiments, Planned};
 use super::guides::Guides;
-use super::inquiries::{self, Inquiries};
-use super::jobs::{Change, Job, Output, Ran, RunJob, Setup};
+use super::inquiries::{self, Clock, Inquiries, Phase};
+use super::jobs::{Change, Job, Output, Ran, RunJob, Setup, Visited};
 use super::log::{Inquiry, Omitted, Record};
 use super::observe::{self, Place, Thresholds};
 use super::retries::Retries;
@@ -27,6 +27,7 @@ use crate::search::change::pairs::Compared;
 use crate::search::executor::{self, Strategy};
 use crate::search::guide::{Origin, Proposal, Search, is_scripted};
 use crate::search::known_file::today;
+use crate::triage::attribution::Standing;
 
 /// How often the reports are written.
 const REPORT_EVERY: Duration = Duration::from_secs(10);
@@ -77,6 +78,7 @@ struct Scheduler<'a, D> {
     retries: Retries,
     experiments: Experiments,
     inquiries: Inquiries,
+    phase: Phase,
     /// The retry or the experiment in progress. Its result decides on the next.
     extra: Option<u64>,
     /// Runs that an interruption left unfinished.
@@ -114,7 +116,11 @@ pub fn run(
     let mut scheduler = Scheduler {
         setup,
         failures: store.unshrunk_failures(today()).into(),
-        inquiries: Inquiries::resume(store.tally().suspicions.as_ref()),
+        inquiries: Inquiries::resume(
+            store.tally().suspicions.as_ref(),
+            workers.unwrap_or(1),
+            setup.deadline.is_some(),
+        ),
         store,
         display,
         guides,
@@ -126,6 +132,7 @@ pub fn run(
         retries: Retries::default(),
         experiments: Experiments::default(),
         extra: None,
+        phase: Phase::Search,
         missing: finished.missing.into(),
         next: finished.next,
         is_shrinking: false,
@@ -184,11 +191,12 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         let has_runs = !self.missing.is_empty() || plan.next_from(self.next).is_some();
         let left = self.setup.left().zip(plan.length);
         if let Some(suspicions) = &self.store.tally().suspicions {
-            let reserve = |length| inquiries::reserve(suspicions, length, self.setup.budget(0));
-            let is_reserved = left.is_some_and(|(left, length)| left < reserve(length.0));
-            let inquiry = self.inquiries.next(suspicions, free, has_runs && !is_reserved);
-            if inquiry.is_some() || is_reserved {
-                return inquiry.map(Job::Inquiry);
+            let (runs, length) = (self.store.tally().counts.runs, plan.length.map(|it| it.0));
+            let clock = Clock { runs, has_runs, length, left: self.setup.left() };
+            self.phase = self.inquiries.phase(suspicions, clock);
+            let inquiry = self.inquiries.next(suspicions, free, self.phase);
+            if inquiry.is_some() || self.phase == Phase::Closing {
+                return inquiry.map(|it| Job::Inquiry(it.into()));
             }
         }
 
@@ -238,12 +246,13 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
     fn observe(&mut self, output: Output) {
         self.check_builds();
         match output {
-            Output::Inquiry(suspicion, result) => {
-                self.inquiries.end(&suspicion, result.as_ref().as_ref().ok());
-                // An inquiry that a signal or a problem ended is repeated when the soak resumes.
-                let was_stopped = self.problem.is_some() || self.setup.interrupts.was_signalled();
-                let (run, cpu_ms) = (suspicion.run, self.take_cpu_ms());
-                let logged = result.and_then(|conclusion| match was_stopped {
+            Output::Inquiry(visited) => {
+                let Visited { job, result, took } = *visited;
+                let (run, cpu_ms) = (job.suspicion.run, self.take_cpu_ms());
+                self.inquiries.end(job, result.as_ref().ok(), took);
+
+                // After a problem such as a full disk, its trials cannot be trusted.
+                let logged = result.and_then(|conclusion| match self.problem.is_some() {
                     true => Ok(()),
                     false => Ok(self.store.add_inquiry(Inquiry { run, cpu_ms, conclusion })?),
                 });
@@ -254,6 +263,7 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
             }
             Output::Run(mut ran) => {
                 self.running -= 1;
+                self.inquiries.of_runs += ran.took;
                 self.extra.take_if(|it| *it == ran.record.run);
                 self.experiments.add_time(ran.record.experiment.as_ref(), ran.took);
                 if let Some(gauge) = self.gauge.take() {
@@ -345,7 +355,16 @@ impl<D> Scheduler<'_, D> {
     ) -> Job {
         self.running += 1;
         let garbage = std::mem::take(&mut self.garbage);
-        Job::Run(Box::new(RunJob { place, proposal, change, syscalls_max, garbage }))
+
+        // A branch starts from a state of the candidate, so it gives the base no equal chance.
+        let suspicions =
+            self.store.tally().suspicions.as_ref().filter(|_| proposal.origin.branches.is_empty());
+        let is_paired = suspicions.is_some_and(|it| {
+            let is_open =
+                it.has(Standing::Doubt) || it.has(Standing::Lead) || it.base_problem().is_some();
+            self.phase == Phase::Opening || is_open || !it.has_base_run(place.cell)
+        });
+        Job::Run(Box::new(RunJob { place, proposal, change, syscalls_max, is_paired, garbage }))
     }
 
     fn experiment(&mut self, is_last: bool) -> Option<Job> {
@@ -378,7 +397,8 @@ impl<D> Scheduler<'_, D> {
         }
 
         let is_original_failure = !record.causes.is_empty() && record.experiment.is_none();
-        if !is_original_failure || !self.setup.shrinker.is_enabled() {
+        let has_experiments = self.setup.shrinker.is_enabled() && self.setup.bases.is_empty();
+        if !is_original_failure || !has_experiments {
             return self.garbage.push(run.path().to_owned());
         }
 
@@ -410,7 +430,11 @@ impl<D> Scheduler<'_, D> {
 
     /// A cell's next run, and the faults that it omits.
     fn propose_faults(&mut self, cell: usize, fresh: Origin) -> NextRun {
-        let Some(guide) = self.guides.of(cell) else { return NextRun::undamped(fresh) };
+        let is_plain =
+            self.phase == Phase::Opening && self.store.plan().search_of(cell) == Search::Guided;
+        let Some(guide) = self.guides.of(cell).filter(|_| !is_plain) else {
+            return NextRun::undamped(fresh);
+        };
         let mut proposal = guide.propose(fresh.seed);
         if proposal.origin != fresh || self.store.plan().search_of(cell) == Search::Guided {
             return NextRun::undamped(proposal);
@@ -522,7 +546,8 @@ impl<D> Scheduler<'_, D> {
             let lacks_faults = record.faults.iter().flatten().all(|(_, it)| it.effective == 0);
             let lacks_successes = record.ok_under_faults == Some(0)
                 || record.ok < plan.cells[record.cell].scenario.min_ok;
-            record.is_starved = plan.draws_pace(record.cell) && (lacks_faults || lacks_successes);
+            record.is_starved =
+                if lacks_faults { plan.draws_pace(record.cell) } else { lacks_successes };
 
             record.is_steered = proposal.origin != Origin::fresh(record.seed);
             if record.is_retry() {

@@ -10,7 +10,7 @@ use results::{Settings, exit_code};
 use serde::Serialize;
 
 use super::acceptance::{self, KnownSummary};
-use super::causes::{self, CauseSummary};
+use super::causes::{self, CauseSummary, Row};
 use super::change::ChangeSummary;
 use super::contrast::Clue;
 use super::criteria::{Criteria, Outcome};
@@ -29,6 +29,7 @@ use crate::search::guide::Search;
 use crate::search::guide::ledger::sequences::SequenceCoverage;
 use crate::search::issue;
 use crate::search::known_file::Suggestion;
+use crate::search::known_update::{Edit, updated};
 use crate::triage::comparison::Objection;
 use crate::triage::known::PlannedBug;
 use crate::triage::known::{Day, Known};
@@ -120,11 +121,20 @@ pub struct Summary {
     pub change: Option<ChangeSummary>,
     /// The failures that follow no other, and those of earlier soaks.
     pub causes: Vec<CauseSummary>,
+    /// The same, as the first screen shows them.
+    pub table: Vec<Row>,
     /// Failures by signature: new ones first, then the most frequent. A run may be in several.
     pub groups: Vec<GroupSummary>,
     /// The undecided runs, grouped by their undecided checks.
     pub undecided_groups: Vec<UndecidedSummary>,
     pub known_failures: Vec<KnownSummary>,
+    /// The known-failures file that accepts this soak, relative to its directory.
+    pub known_file: Option<PathBuf>,
+    /// Its content, and the file from which that is derived.
+    #[serde(skip)]
+    pub known_text: Option<String>,
+    #[serde(skip)]
+    pub known_source: Option<PathBuf>,
     pub cells: Vec<CellSummary>,
     /// The number of cells without a decided run.
     pub cells_undecided: usize,
@@ -244,11 +254,11 @@ pub struct GroupSummary {
     /// Why the entries with its signature do not accept it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub remarks: Vec<String>,
-    /// The entries that would accept it, and the number of its findings that lack all their needs.
+    /// The entries that would accept it, and the same as edits of the user's file.
     #[serde(skip)]
     pub suggestions: Vec<Suggestion>,
     #[serde(skip)]
-    pub unexplained: u64,
+    pub edits: Vec<Edit>,
 }
 
 impl GroupSummary {
@@ -348,7 +358,7 @@ impl Summary {
 
         let names = Names { plan };
         let (origins, comparison) = (causes::origins(tally, today), tally.night.compare());
-        let groups = tally.groups.iter().filter(|(_, it)| tally.attribution(it).is_none());
+        let groups = tally.groups.iter().filter(|(_, it)| !tally.is_left_to_base(it));
         let mut groups = Vec::from_iter(groups.map(|(key, group)| GroupSummary {
             follows: origins.get(key).and_then(|it| it.signature.clone()),
             ..names.group(key, group, tally, today)
@@ -385,8 +395,16 @@ impl Summary {
         let mut causes = causes::all(tally, &comparison, &origins, today);
         causes.retain(|it| it.is_known || plan.base.is_none());
 
+        let edits = Vec::from_iter(
+            groups.iter().filter(|it| it.counting > 0).flat_map(|it| it.edits.clone()),
+        );
+        let is_night = plan.base.is_none() && !plan.cells.is_empty();
         Summary {
-            change: ChangeSummary::new(plan, tally, outcome),
+            table: Vec::new(),
+            known_file: None,
+            known_text: updated(&tally.known().text, &edits, now_unix_ms).filter(|_| is_night),
+            known_source: tally.known().path.clone(),
+            change: ChangeSummary::new(plan, tally, criteria, outcome),
             causes,
             memory: comparison.memory,
             caveats: tally.caveats.clone(),
@@ -424,7 +442,7 @@ impl Summary {
             harness_failure: tally.harness_failures.as_ref().map(|set| names.example(set)),
             groups,
             undecided_groups,
-            known_failures: KnownSummary::all(tally, &comparison.absent, today),
+            known_failures: KnownSummary::all(tally, &comparison.absent, now_unix_ms),
             cells_undecided: tally.cells_undecided(),
             cells: (0..plan.cells.len()).map(|cell| names.cell(cell, tally)).collect(),
             systems: systems.collect(),
@@ -553,16 +571,12 @@ impl Names<'_> {
         };
         let candidates = Vec::from_iter(self.plan.known_bugs.iter().filter(is_candidate));
 
-        // A higher rate needs a change to the existing entry, and no new one.
+        // A higher rate or a return needs a change to the existing entry, and no new one.
         let objection = tally.objection(group);
         let suggestions = match objection {
-            Some(Objection::Worse { .. }) => Vec::new(),
+            Some(Objection::Worse { .. } | Objection::Back { .. }) => Vec::new(),
             _ => acceptance::suggestions(key, group, tally, &candidates),
         };
-        let unexplained = group
-            .steps
-            .iter()
-            .filter(|(steps, _)| !suggestions.iter().any(|it| steps.meet(&it.needs)));
         let mut needs = BTreeSet::from_iter(group.shrink_result().map(|it| &it.steps));
         let splits =
             group.shrunk.values().filter(|it| it.shrunk.is_some() && needs.insert(&it.steps));
@@ -574,7 +588,7 @@ impl Names<'_> {
             splits: splits.cloned().collect(),
             objection,
             remarks: acceptance::remarks(key, group, tally),
-            unexplained: unexplained.map(|(_, count)| count).sum(),
+            edits: acceptance::edits(key, group, tally, &suggestions, today),
             suggestions,
             candidates: candidates.iter().map(|it| it.bug.name()).collect(),
             signature: key.signature.clone(),
@@ -642,88 +656,4 @@ impl Names<'_> {
 }
 
 #[cfg(test)]
-pub mod tests {
-    use results::Overall;
-
-    use super::super::criteria::tests::DEFAULTS;
-    use super::super::log::Record;
-    use super::super::log::tests::{failed, record};
-    use super::super::plan::Shard;
-    use super::super::plan::tests::plan;
-    use super::*;
-    use crate::triage::known::tests::known;
-
-    /// The summary of runs with these signatures. `crash: gap` is a known failure, whose entry also
-    /// accepts a violation of the `replicas` check.
-    pub fn summary_of(runs: &[&[&str]]) -> Summary {
-        let entry = "[[failure]]\nsignature = 'crash: gap'\nchecks = ['replicas']\nreason = 'bug 7'\n\
-                     until = 2999-01-31\n";
-        let plan = plan(1, None, Shard::WHOLE);
-        let mut tally = Tally::new(1, known(entry).unwrap());
-        for (run, signatures) in (0..).zip(runs) {
-            let kept = Some(format!("kept/{run}").into());
-            tally.add(&Record { kept, ..failed(run, signatures) }, &plan.cells[0].name);
-        }
-        Summary::new(&plan, &tally, State::Ended, 1_801_396_800_000, DEFAULTS)
-    }
-
-    /// A summary with a new failure, a known one, an unused entry, and an undecided run.
-    pub fn summary() -> Summary {
-        let known = known(
-            "[[failure]]\nchecks = [\"liveness\"]\nreason = \"bug <7>\"\nuntil = 2999-01-31\n\
-             [[failure]]\nchecks = [\"log-matching\"]\nreason = \"bug 8\"\nuntil = 2999-01-31\n",
-        );
-        let plan = plan(2, None, Shard::WHOLE);
-        let mut tally = Tally::new(2, known.unwrap());
-        tally.caveats.insert("n1 wrote /srv/db".to_owned());
-        tally.add_checks(0, ["linearizable", "liveness"].map(str::to_owned));
-        for run in 0..100 {
-            let (verdict, violated): (_, &[&str]) = match run {
-                7 | 9 => (Overall::Violation, &["linearizable"]),
-                11 => (Overall::Violation, &["liveness"]),
-                13 => (Overall::Unknown, &[]),
-                _ => (Overall::Valid, &[]),
-            };
-            let mut record = record(run, verdict, violated);
-            record.cell = plan.cell_of(run);
-            record.reason =
-                if violated.is_empty() { String::new() } else { format!("a | b <{run}") };
-            record.kept = (run == 9).then(|| "failures/linearizable/9".into());
-            if run == 13 {
-                record.undecided = vec!["vacuity".to_owned()];
-            }
-            tally.add(&record, &plan.cells[record.cell].name);
-        }
-        tally.add_shrink_result(ShrinkResult {
-            run: 7,
-            violated: vec!["linearizable".to_owned()],
-            signature: None,
-            runs: 3,
-            failed: 3,
-            shrunk: Some("failures/linearizable/shrunk.toml".into()),
-            fault_events: 2,
-            operations: 7,
-            ..ShrinkResult::default()
-        });
-        Summary::new(&plan, &tally, State::Ended, 1_801_396_800_000, DEFAULTS)
-    }
-
-    #[test]
-    fn new_failures_come_first_with_their_seed_and_cell() {
-        let summary = summary();
-        assert_eq!((summary.outcome, summary.exit_code), ("failed", 1));
-        let groups: Vec<_> = summary
-            .groups
-            .iter()
-            .map(|group| (group.checks.join("+"), group.count, group.counting))
-            .collect();
-        assert_eq!(groups, [("linearizable".to_owned(), 2, 2), ("liveness".to_owned(), 1, 0)]);
-        let first = &summary.groups[0].first;
-        assert_eq!((first.run, first.seed, first.cell.as_str()), (7, 107, "cell=1"));
-        assert_eq!(summary.groups[0].patterns.len(), 1);
-        assert_eq!(summary.groups[1].known, ["bug <7>"]);
-        assert_eq!(summary.known_failures[1].count, 0);
-        let checks = &summary.cells[1].checks;
-        assert_eq!((checks[0].name.as_str(), checks[0].violations), ("linearizable", 2));
-    }
-}
+pub mod tests;

@@ -23,7 +23,6 @@ use crate::judge::signature::Signature;
 use crate::nemesis;
 use crate::search::guide::Origin;
 use crate::search::stored::serde_as_array;
-use crate::triage::attribution::Attribution;
 use crate::triage::comparison::Objection;
 use crate::triage::finding::{Cause, Failure};
 use crate::triage::known::{Acceptance, Day, Known, Part};
@@ -241,6 +240,9 @@ impl Tally {
             }
         }
 
+        if let Some((suspicions, base)) = self.suspicions.as_mut().zip(record.base.clone()) {
+            suspicions.add(record.run, record.cell, base);
+        }
         Disruption::add(&mut self.disruption, record.disruption);
         if let Some(counts) = &record.exercised {
             self.exercised.get_or_insert_default().add_counts(counts);
@@ -433,8 +435,11 @@ impl Tally {
         }
 
         if let Some(suspicions) = &mut self.suspicions {
-            let rejected = by_group.keys().filter(|it| !it.is_known).flat_map(|it| &it.signature);
-            rejected.for_each(|it| suspicions.raise(run, it, record.suspects.as_deref()));
+            for GroupKey { signature, is_known, .. } in by_group.keys() {
+                signature.iter().for_each(|it| {
+                    suspicions.raise(run, it, record.suspects.as_deref(), *is_known)
+                });
+            }
         }
 
         let mut added = Vec::new();
@@ -450,7 +455,7 @@ impl Tally {
             let record = &Record { reason, masked_reason: None, ..record.clone() };
             let group = self.groups.entry(key).or_insert_with(|| Group::new(record));
             for cause in parts.iter().filter_map(|it| it.cause) {
-                *group.steps.entry(cause.steps.clone()).or_default() += 1;
+                *group.steps.entry(cause.common_steps().clone()).or_default() += 1;
             }
             if let Some(kept) = &record.kept
                 && group.kept.as_ref().is_none_or(|first| (run, kept) < (first.run, &first.folder))
@@ -631,11 +636,11 @@ impl Tally {
         }
     }
 
-    /// Whether the change introduced a group's failures; `None` without `--base`, or if they are known.
-    pub fn attribution(&self, group: &Group) -> Option<Attribution> {
-        let first = group.failures.values().next().filter(|it| it.entry.is_none())?;
-        let signature = group.signatures.get(&first.failure.signature)?;
-        Some(self.suspicions.as_ref()?.of(signature).attribution())
+    /// Whether only the comparison with a base decides on a group's failures.
+    pub fn is_left_to_base(&self, group: &Group) -> bool {
+        let first = group.failures.values().next().filter(|it| it.entry.is_none());
+        self.suspicions.is_some()
+            && first.is_some_and(|it| group.signatures.contains(&it.failure.signature))
     }
 
     /// Whether an entry of the known failures has expired.
@@ -667,14 +672,8 @@ impl Tally {
 
     /// Whether a group has failures that are not accepted, on the current version.
     pub fn presence(&self, group: &Group, today: Day) -> Presence {
-        match self.attribution(group) {
-            Some(Attribution::Introduced) => return Presence::Present,
-            Some(Attribution::Undecided) => return Presence::Undecided,
-            Some(Attribution::InBase) => return Presence::Gone,
-            None => {}
-        }
-
         match &self.unaccepted(group, today)[..] {
+            _ if self.is_left_to_base(group) => Presence::Gone,
             _ if self.objection(group).is_some() => Presence::Present,
             [] => Presence::Gone,
             failures => {

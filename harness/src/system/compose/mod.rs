@@ -42,6 +42,8 @@ pub struct Translation {
     pub notes: Vec<String>,
     /// How to build the images of services with `build`. Shown if an image cannot be opened.
     pub build_hint: Option<String>,
+    /// The names of those services.
+    pub(crate) built: BTreeSet<String>,
     /// The other files that were read.
     pub files: Vec<PathBuf>,
 }
@@ -98,7 +100,13 @@ pub fn translate(path: &Path, environment: &Environment<'_>) -> Result<Translati
     let notes = Vec::from_iter(notes);
     let comments = BTreeSet::from_iter(notes.iter().chain(&build_hint));
     let text = comments.into_iter().flat_map(|note| ["# ", note, "\n"]).chain([&*body]).collect();
-    Ok(Translation { text, notes, build_hint, files: Vec::from_iter(project.files) })
+    Ok(Translation {
+        text,
+        notes,
+        build_hint,
+        built: project.services_to_build,
+        files: Vec::from_iter(project.files),
+    })
 }
 
 /// `message: a, b`, or `None` without subjects.

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use crate::judge::signature::Signature;
-use crate::triage::memory::Baseline;
+use crate::triage::finding::Failure;
+use crate::triage::memory::{Baseline, Track};
 use crate::triage::night::{Night, Setting, Source};
 use crate::triage::statistics::Rate;
 use crate::triage::trial::Observation;
@@ -35,6 +36,11 @@ pub enum Objection {
         /// The rate that an entry must state to accept it, even once no other failure hides it.
         unmasked: Rate,
     },
+    /// An earlier soak had called it gone.
+    Back {
+        /// The `returns` that an entry must state to accept it.
+        returns: u32,
+    },
     /// Its entry names another source line, which cannot have moved here.
     OtherLine,
 }
@@ -52,8 +58,61 @@ fn has(run: &Observation, signature: &Signature) -> bool {
 
 impl Night {
     pub fn objection(&self, signature: &Signature) -> Option<Objection> {
+        self.objections(signature).into_iter().next()
+    }
+
+    pub fn objections(&self, signature: &Signature) -> Vec<Objection> {
         let is_other_line = signature.line().is_some() && self.is_other_line(signature);
-        is_other_line.then_some(Objection::OtherLine).or_else(|| self.rise(signature))
+        let all = [
+            is_other_line.then_some(Objection::OtherLine),
+            self.comeback(signature),
+            self.rise(signature),
+        ];
+        all.into_iter().flatten().collect()
+    }
+
+    /// The entries that accept some of this soak's findings with a signature.
+    fn entries_for(&self, signature: &Signature) -> BTreeSet<usize> {
+        self.kinds().flat_map(|(it, _)| it.observation.entries_for(signature)).collect()
+    }
+
+    /// The objections that a rejected failure would meet if this soak were judged with an entry for it.
+    pub fn objections_to_entry(&self, signature: &Signature) -> Vec<Objection> {
+        let back = self.returns_of_row(signature, false).map(|returns| Objection::Back { returns });
+        let now = self.random_rate(|run| Some(has(run, signature)));
+        back.into_iter().chain(self.rise_to(now, signature)).collect()
+    }
+
+    fn comeback(&self, signature: &Signature) -> Option<Objection> {
+        let returns = self.returns_of_row(signature, true)?;
+        (returns > self.accepted_returns(signature)?).then_some(Objection::Back { returns })
+    }
+
+    /// How often a row's failure has returned, with this soak; `None` if it never has.
+    fn returns_of_row(&self, signature: &Signature, is_known: bool) -> Option<u32> {
+        // Matching all tracks against the entries is slow, and rarely needed.
+        let former = self.former_names()(signature);
+        let mut own =
+            self.earlier.as_ref()?.failures.iter().filter(|it| it.finding.signature == *former);
+        own.find(|it| it.course.is_gone || it.course.returns > 0)?;
+
+        let course = self.tracks().remove(&self.of_row(signature, is_known)?)?.course;
+        Some(course.returns.saturating_add(course.is_gone.into())).filter(|it| *it > 0)
+    }
+
+    /// `None` if no entry accepts the signature.
+    fn accepted_returns(&self, signature: &Signature) -> Option<u32> {
+        self.entries_for(signature).into_iter().map(|it| self.known.failure[it].returns).max()
+    }
+
+    /// The returns to remember for a failure of this soak. One without an entry does not count,
+    /// because it fails the soak anyway. No entry accepts a return in advance.
+    pub(super) fn next_returns(&self, failure: &Failure, earlier: Option<&Track>) -> u32 {
+        let accepted = self.accepted_returns(&failure.signature);
+        let has_entry = failure.is_known() || accepted.is_some();
+        let counted = earlier
+            .map(|it| it.course.returns.saturating_add((it.course.is_gone && has_entry).into()));
+        counted.max(accepted).unwrap_or(0)
     }
 
     /// Whether some build has failed on too many lines, in this soak and in earlier ones.
@@ -77,8 +136,11 @@ impl Night {
     /// is therefore no rise if a crash that hid the failure has been fixed.
     fn rise(&self, signature: &Signature) -> Option<Objection> {
         let now = self.random_rate(|run| Some(run.entries_for(signature).next().is_some()));
+        self.rise_to(now, signature)
+    }
 
-        let entries = self.counts.keys().flat_map(|it| it.observation.entries_for(signature));
+    fn rise_to(&self, now: Rate, signature: &Signature) -> Option<Objection> {
+        let entries = self.entries_for(signature).into_iter();
         let stated = entries.filter_map(|it| self.known.failure[it].rate).reduce(f64::max);
         let stated = stated.map(|it| Rate {
             failed: (it * f64::from(STATED_RUNS)).round() as u32,

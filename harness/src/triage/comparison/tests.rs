@@ -201,3 +201,50 @@ fn a_signature_that_this_version_refines_is_neither_gone_nor_worse() {
 
     assert_eq!(night.statuses(), [Status::Recurring]);
 }
+
+#[test]
+fn a_gone_failure_that_returns_is_red_until_its_entry_says_so() {
+    let renewed = format!("{ACCEPTED}\nreturns = 1");
+    let mut night = first(STALE, 10, 20);
+    for _ in 0..2 * UNSEEN_MAX {
+        night = night.next(&[ACCEPTED]).with("", 0, 20);
+        assert_eq!(night.statuses(), [Status::Gone]);
+    }
+    assert_eq!(night.next(&[]).with("", 0, 1).statuses(), []);
+
+    for (entry, failed, runs, returns) in [
+        (ACCEPTED, 1, 1, Some(1)),
+        (ACCEPTED, 1, 2, Some(1)),
+        (&renewed, 1, 20, None),
+        (&renewed, 0, 999, None),
+        (&renewed, 1, 999, Some(2)),
+    ] {
+        night = night.next(&[entry]).with(STALE, failed, runs);
+        let objection =
+            night.objection(&STALE.into()).filter(|it| matches!(it, Objection::Back { .. }));
+        assert_eq!(
+            objection,
+            returns.map(|returns| Objection::Back { returns }),
+            "{entry} {failed} {runs}"
+        );
+    }
+}
+
+#[test]
+fn a_signature_has_one_rate_whichever_entries_match() {
+    let narrow = format!("{ACCEPTED}\nneeds.faults = ['any restart']");
+    let mut night = Night::numbered(0, entries(&[ACCEPTED, &narrow]), None).with(STALE, 1, 1);
+    (0..15).for_each(|_| night.add_run(Source::Random, None, &[finding(STALE, "kill-one")]));
+    assert_eq!(night.next(&[&narrow]).with(STALE, 1, 1).statuses(), [Status::Recurring]);
+
+    let mut fixed = night.next(&[ACCEPTED, &narrow]).with("", 0, 8);
+    assert_eq!(fixed.statuses(), [Status::Gone]);
+    let memory = fixed.compare().memory;
+    assert_eq!(
+        memory.recent(memory.failures.first()),
+        [Rate { failed: 16, runs: 16 }, Rate { failed: 0, runs: 8 }]
+    );
+
+    fixed.known.failure[0].reason = "another bug".to_owned();
+    assert_eq!(fixed.statuses(), [Status::NotSeen]);
+}
