@@ -425,7 +425,7 @@ impl Summary {
             undecided: tally.counts.undecided,
             vacuous_branches: Criteria::searched_runs(tally),
             ineffective_runs: criteria.ineffective_runs(tally),
-            known_runs: tally.runs_in(|key, it| key.is_known && tally.counting(it, today) == 0),
+            known_runs: tally.accepted_runs(today),
             untested_runs: tally.untested_runs(),
             unexamined: tally.unexamined.clone(),
             fixed_runs: tally.runs_in(|key, it| {

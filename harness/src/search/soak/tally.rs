@@ -701,6 +701,14 @@ impl Tally {
         self.cells.iter().map(|cell| cell.untested).sum()
     }
 
+    /// The runs of the plan with an accepted failure. Retries are not among a soak's runs.
+    pub fn accepted_runs(&self, today: Day) -> u64 {
+        let groups =
+            self.groups.iter().filter(|(key, it)| key.is_known && self.counting(it, today) == 0);
+        let failed = groups.flat_map(|(_, group)| group.failures.range(..Record::FIRST_RETRY));
+        BTreeSet::from_iter(failed.map(|(run, _)| run)).len() as u64
+    }
+
     /// The number of distinct runs in the groups that `is_wanted` selects.
     pub fn runs_in(&self, is_wanted: impl Fn(&GroupKey, &Group) -> bool) -> u64 {
         let groups = self.groups.iter().filter(|(key, group)| is_wanted(key, group));

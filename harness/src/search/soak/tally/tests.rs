@@ -222,4 +222,7 @@ fn a_failure_that_an_entry_without_a_signature_accepts_can_be_worse() {
     };
     assert_eq!(outcome("checks = ['stream']\nrate = 0.1"), Outcome::Failed);
     assert_eq!(outcome("checks = ['stream']\nrate = 0.9"), Outcome::Passed);
+
+    tally.add_rerun(&failed(Record::FIRST_RETRY, &["crash: gap"]), "default");
+    assert_eq!(tally.accepted_runs(Day::of(0)), 4, "a retry is no run");
 }
