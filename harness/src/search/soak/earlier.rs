@@ -7,16 +7,12 @@ use serde::Deserialize;
 
 use super::compat::OldSummary;
 use super::merge;
-use super::plan::Plan;
+use super::plan::{NOT_COMPARED, Plan};
 use crate::triage::memory::Memory;
 
 const SOAKS_MAX: usize = 30;
 
 pub const NO_BASELINE: &str = "no earlier soak has these settings, so a known failure that has become more frequent goes unnoticed";
-
-/// The start of a caveat that names the settings which have ended a comparison.
-pub const NOT_COMPARED: &str =
-    "rates are not compared with those of earlier soaks, which differ in";
 
 #[derive(Deserialize)]
 struct Summary {

@@ -8,10 +8,10 @@ use std::time::Duration;
 use results::Span;
 
 use super::acceptance::{Disuse, KnownSummary};
-use super::earlier::NOT_COMPARED;
 use super::features::Kind;
 use super::junit::is_flaky;
 use super::log::{FaultTally, ShrinkResult};
+use super::plan::NOT_COMPARED;
 use super::repeat;
 use super::summary::{GroupSummary, PatternSummary, State, Summary};
 use super::table::{self, of_builds, percent};

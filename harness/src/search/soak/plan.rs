@@ -23,6 +23,10 @@ use crate::search::guide::{self, Search};
 use crate::triage::known::PlannedBug;
 use crate::triage::night::{CellSetting, Setting};
 
+/// The start of a caveat that names the settings which have ended a comparison.
+pub const NOT_COMPARED: &str =
+    "rates are not compared with those of earlier soaks, which differ in";
+
 /// Version of the `plan.json` format.
 pub const PLAN_FORMAT: u32 = 1;
 /// The maximum number of cells.
