@@ -144,6 +144,9 @@ fn a_run_counts_for_each_of_its_signatures() {
     assert_eq!(tally.runs_in(|key, _| !key.is_known), 4);
     let accepted = tally.accepted.values().map(|it| (it.runs, it.signatures.len()));
     assert_eq!(Vec::from_iter(accepted), [(2, 1), (2, 2)]);
+
+    tally.add_rerun(&failed(Record::FIRST_RETRY, &["crash: gap"]), "default");
+    assert_eq!(tally.accepted_runs(Day::of(0)), 4, "a retry is no run");
 }
 
 proptest! {
@@ -222,7 +225,4 @@ fn a_failure_that_an_entry_without_a_signature_accepts_can_be_worse() {
     };
     assert_eq!(outcome("checks = ['stream']\nrate = 0.1"), Outcome::Failed);
     assert_eq!(outcome("checks = ['stream']\nrate = 0.9"), Outcome::Passed);
-
-    tally.add_rerun(&failed(Record::FIRST_RETRY, &["crash: gap"]), "default");
-    assert_eq!(tally.accepted_runs(Day::of(0)), 4, "a retry is no run");
 }
