@@ -244,9 +244,11 @@ impl Night {
             let mut own = it.observation.failures.iter().filter(|it| it.signature == *signature);
             own.any(|it| !it.is_known()) && !it.observation.tolerated.contains_key(signature)
         });
+        // If only an experiment found it, the runs from before it existed must not count either.
+        let is_above = usual.failed == 0 || tonight.share() > ODDS_MIN * usual.share();
         match self.rise(signature) {
             Some(_) => usual,
-            None if is_rejected && tonight.share() > ODDS_MIN * usual.share() => tonight,
+            None if is_rejected && is_above => tonight,
             None if self.earlier_rise(signature).is_some() => usual,
             None => aged(usual, tonight),
         }

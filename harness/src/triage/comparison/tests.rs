@@ -248,3 +248,11 @@ fn a_signature_has_one_rate_whichever_entries_match() {
     fixed.known.failure[0].reason = "another bug".to_owned();
     assert_eq!(fixed.statuses(), [Status::NotSeen]);
 }
+
+#[test]
+fn a_failure_that_an_experiment_found_is_not_worse_when_random_runs_first_show_it() {
+    let mut night =
+        Night::numbered(0, entries(&[]), None).with("", 0, 2_000).next(&[]).with("", 0, 200);
+    night.add_run(Source::Experiment, None, &[finding(STALE, "")]);
+    assert_eq!(night.next(&[ACCEPTED]).with(STALE, 5, 200).objection(&STALE.into()), None);
+}
