@@ -131,7 +131,7 @@ struct CriteriaFlags {
     #[arg(long, value_name = "FILE", help_heading = "Verdict")]
     known: Option<PathBuf>,
     /// With --base, list doubts and pass: failures that the base lacked, if nothing else points to the change.
-    #[arg(long, help_heading = "Verdict")]
+    #[arg(long, help_heading = "Verdict", hide_short_help = true)]
     allow_doubts: bool,
     /// Fail on the open bugs that the system file lists, too.
     #[arg(long, help_heading = "Verdict", hide_short_help = true)]
