@@ -50,6 +50,8 @@ mod changes;
 #[doc(hidden)]
 pub mod computer;
 mod disk_fault;
+#[doc(hidden)]
+pub mod hang;
 pub mod inspect;
 pub mod limits;
 mod namespaces;

@@ -5,17 +5,14 @@
 //!
 //! A panic ends in a plain exit. Only the stderr of the process shows it, and the caller reads that.
 
-use std::fs::File;
-
 use nix::libc;
-use nix::unistd::Pid;
 
-use crate::fs::mappings::Mapping;
 use crate::kernel::state::Kernel;
+use crate::kernel::unwinder::Unwinder;
 use crate::origin::{is_interpreter, is_of_system};
 use crate::process::program::{ChildCrash, Crash, Exit};
 use crate::process::signals::{Signals, bit};
-use crate::symbols::frames::{self, Frame};
+use crate::symbols::frames;
 use crate::tracee;
 
 const FAULTS: [i32; 6] =
@@ -26,11 +23,6 @@ const HANDLED_MAX: usize = 8;
 const CHILD_CRASHES_MAX: usize = 64;
 /// The end of a child's stderr that is kept. Go follows a fatal error with the stack of every goroutine.
 pub(crate) const STDERR_BYTES: usize = 2 << 20;
-const FRAMES_MAX: usize = 64;
-/// The words of the stack that are searched for the return address of code without unwind tables.
-const SCANNED_WORDS: u64 = 512;
-/// `mov $SYS_rt_sigreturn, %rax; syscall`, to which every handler returns.
-const SIGRETURN: [u8; 9] = [0x48, 0xc7, 0xc0, 0x0f, 0, 0, 0, 0x0f, 0x05];
 
 impl Kernel {
     /// Called before a signal is delivered.
@@ -113,11 +105,8 @@ impl Kernel {
         };
 
         let r = thread.registers().ok()?;
-        let stack = Stack { thread: thread.id, mappings: Mapping::all_of(thread.id) };
-        let innermost = Frame { ip: r.rip, sp: r.rsp, bp: r.rbp, is_interrupted: true };
-        let all = Vec::from_iter(
-            std::iter::successors(Some(innermost), |it| stack.caller(*it)).take(FRAMES_MAX),
-        );
+        let mut unwinder = Unwinder::new(thread.id);
+        let all = unwinder.frames(&r);
 
         let mut interrupted = all.iter().enumerate().rev().filter(|it| it.1.is_interrupted);
         let handled = interrupted.find_map(|(depth, frame)| {
@@ -125,55 +114,10 @@ impl Kernel {
         });
         let (depth, signal, was_handled) = handled.or(fatal)?;
         let innermost_own = all[depth..].iter().find_map(|frame| {
-            let (file, mapping, offset) = stack.code_of(*frame)?;
-            frames::place(&file, &mapping.path, offset)
+            let (path, offset) = unwinder.code_of(*frame)?;
+            frames::place(&unwinder.open(path)?, path, offset)
         });
         let (place, offset) = innermost_own.unwrap_or_default();
         Some(Crash { signal, was_handled, place, offset, exit, time })
-    }
-}
-
-/// The stack of a stopped thread.
-struct Stack {
-    thread: Pid,
-    mappings: Vec<Mapping>,
-}
-
-impl Stack {
-    fn mapping_of(&self, ip: u64) -> Option<&Mapping> {
-        self.mappings.iter().find(|it| it.is_executable && it.addresses.contains(&ip))
-    }
-
-    /// The file of a frame's instruction, and its offset there.
-    fn code_of(&self, frame: Frame) -> Option<(File, &Mapping, u64)> {
-        // A call may be the last instruction of its function.
-        let ip = frame.ip.wrapping_sub((!frame.is_interrupted).into());
-        let mapping = self.mapping_of(ip).filter(|it| it.path.is_absolute())?;
-        let file =
-            File::open(format!("/proc/{}/root{}", self.thread, mapping.path.display())).ok()?;
-        Some((file, mapping, ip - mapping.addresses.start + mapping.offset))
-    }
-
-    fn caller(&self, frame: Frame) -> Option<Frame> {
-        let read = |address| tracee::read_u64(self.thread, address);
-        if tracee::read(self.thread, frame.ip) == Some(SIGRETURN) {
-            let context =
-                frame.sp.wrapping_add(std::mem::offset_of!(libc::ucontext_t, uc_mcontext) as u64);
-            let [ip, sp, bp] = [libc::REG_RIP, libc::REG_RSP, libc::REG_RBP]
-                .map(|it| read(context.wrapping_add(8 * it as u64)));
-            return Some(Frame { ip: ip?, sp: sp?, bp: bp?, is_interrupted: true });
-        }
-
-        // musl and generated code have no unwind tables, and neither has the target of a wild jump.
-        let scan = || {
-            (1..SCANNED_WORDS).map(|it| frame.sp.wrapping_add(8 * it)).find_map(|sp| {
-                let ip = read(sp.wrapping_sub(8)).filter(|it| self.mapping_of(*it).is_some())?;
-                Some(Frame { ip, sp, is_interrupted: false, ..frame })
-            })
-        };
-        let unwound = self
-            .code_of(frame)
-            .and_then(|(file, _, offset)| frames::caller(&file, offset, frame, read));
-        unwound.or_else(scan).filter(|it| it.ip != 0)
     }
 }

@@ -7,4 +7,5 @@ pub(crate) mod journal;
 pub(crate) mod lifecycle;
 mod signals;
 pub(crate) mod state;
+pub(crate) mod unwinder;
 pub(crate) mod view;

@@ -6,4 +6,5 @@ pub(crate) mod courier;
 mod debugging;
 mod sites;
 mod slice;
+mod stacks;
 mod view;

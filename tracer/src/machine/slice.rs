@@ -331,9 +331,7 @@ fn check_spinning(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
             }
         }
     }
-    if kernel.scheduler[at].spin_state().preempt() > limits::PREEMPTED_MAX {
-        return Err(kernel.stuck(at, "computing".to_owned()));
-    }
+    kernel.scheduler[at].spin_state().preempt();
 
     // A spin loop with a counter never repeats its registers, so look for a cycle of instruction
     // addresses. If the thread is preempted at the head of that loop, only the counter differs
@@ -342,6 +340,10 @@ fn check_spinning(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
         StepOutcome::Loop(found) => kernel.scheduler[at].starvation.park(found.first),
         StepOutcome::Stopped(stop) => return handle_stop(kernel, at, stop),
         StepOutcome::Work => {}
+    }
+
+    if kernel.scheduler[at].spin_state().is_endless() {
+        return Err(kernel.stuck(at, "computing".to_owned()));
     }
 
     // Leave the trampoline first: it is not reentrant for signal handlers.

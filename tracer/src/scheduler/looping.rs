@@ -43,6 +43,10 @@ impl Looping {
         self.weight > ROUND / 8
     }
 
+    pub(super) fn was_delayed(&self) -> bool {
+        self.delays > 0
+    }
+
     fn limit(&self) -> u64 {
         (self.delays + 2) * ROUND
     }

@@ -42,11 +42,19 @@ impl SpinState {
         self.preempted > 0
     }
 
-    /// Counts a forced preemption. Returns the count since the last syscall.
-    pub(crate) fn preempt(&mut self) -> u32 {
+    /// Whether the scheduler took the CPU from it, in a loop without a syscall.
+    pub(crate) fn is_parked(&self) -> bool {
+        self.in_loop.is_some() || self.was_preempted()
+    }
+
+    pub(crate) fn is_endless(&self) -> bool {
+        self.preempted > limits::PREEMPTED_MAX
+    }
+
+    /// Counts a forced preemption.
+    pub(crate) fn preempt(&mut self) {
         (self.interrupts, self.discounted) = (0, 0);
         self.preempted += 1;
-        self.preempted
     }
 
     /// Records a spin loop. Returns the delay, with exponential backoff.
@@ -178,6 +186,10 @@ pub(crate) struct BusyWaiting {
 }
 
 impl BusyWaiting {
+    pub(super) fn was_delayed(&self) -> bool {
+        self.streak >= limits::BUSY_WAITS
+    }
+
     /// Counts an intercepted syscall, which is `None` unless it is a candidate. Returns a delay that
     /// grows linearly with the streak. A native scheduler could impose the same delay.
     pub(crate) fn repeat(&mut self, call: Option<u64>) -> Option<Nanos> {

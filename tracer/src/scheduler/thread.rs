@@ -10,6 +10,7 @@ use crate::arch::registers::Registers;
 use crate::clock::host::ClockKind;
 use crate::error::TraceError;
 use crate::fs::directory::Inode;
+use crate::hang::Obstacle;
 use crate::process::table::ProcessIndex;
 use crate::random::Random;
 use crate::scheduler::keys::Role;
@@ -221,6 +222,23 @@ impl Thread {
     pub(crate) fn condition(&self) -> Option<&Condition> {
         match &self.state {
             State::Blocked(wait) => Some(&wait.on),
+            _ => None,
+        }
+    }
+
+    /// The position of its wait among all waits of the machine.
+    pub(crate) fn wait_number(&self) -> Option<u64> {
+        if let State::Blocked(wait) = &self.state { Some(wait.number) } else { None }
+    }
+
+    /// What may keep it from going on. Any futex counts as a lock here.
+    pub(crate) fn obstacle(&self) -> Option<Obstacle> {
+        let is_busy =
+            self.spinning.is_parked() || self.looping.was_delayed() || self.waiting.was_delayed();
+        match self.condition() {
+            _ if self.spinning.is_endless() => Some(Obstacle::EndlessLoop),
+            Some(Condition::Futex { .. }) => Some(Obstacle::Lock),
+            Some(Condition::Descheduled) | None if is_busy => Some(Obstacle::Spin),
             _ => None,
         }
     }

@@ -5,6 +5,7 @@ pub(crate) mod draws;
 mod idioms;
 mod names;
 mod pclntab;
+pub(super) mod stacks;
 #[cfg(test)]
 mod tests;
 

@@ -21,6 +21,7 @@ use object::{Architecture, LittleEndian, Object, ReadCache};
 
 pub use self::changes::changes;
 pub(crate) use self::go::draws::{GoDraws, Runtime};
+pub(crate) use self::go::stacks::{GoStacks, go_stacks};
 pub use crate::changes::{Changed, Changes, Incomparable};
 
 /// Selects the code that has sites.
@@ -166,6 +167,18 @@ fn relocations<'a>(elf: &Elf<'a>) -> impl Iterator<Item = &'a Rela64<LittleEndia
     let sections = [".rela", ".rela.dyn", ".rela.plt"].map(|it| elf.section_by_name(it));
     let tables = sections.map(|it| it?.elf_section_header().rela(LittleEndian, elf.data()).ok()?);
     tables.into_iter().flatten().flat_map(|it| it.0)
+}
+
+/// A call in progress, which may be inlined.
+#[derive(Clone)]
+pub(crate) struct Call {
+    pub(crate) function: String,
+    /// Empty without debug information.
+    pub(crate) file: String,
+    pub(crate) line: u32,
+    /// Whether the function is the product's.
+    pub(crate) is_own: bool,
+    pub(crate) takes_lock: bool,
 }
 
 /// One copy of a site in the machine code.

@@ -23,7 +23,7 @@ use self::origin::Product;
 pub(super) use self::origin::refusal;
 pub(super) use self::text::{ENDBR64, strings_of};
 use self::text::{Function, Text};
-use super::{Candidate, Elf, Filter, Kind, NoSites, Point, has_suffix};
+use super::{Call, Candidate, Elf, Filter, Kind, NoSites, Point, has_suffix};
 
 pub(super) fn read(
     elf: &Elf<'_>,
@@ -96,6 +96,28 @@ pub(super) fn place(
         line: 0,
     });
     is_own.then(|| (name.text.to_string(), None))
+}
+
+/// See [`super::frames::calls`].
+pub(super) fn calls(elf: &Elf<'_>, path: &Path, addresses: &[u64]) -> Option<Vec<Vec<Call>>> {
+    let file_name = path.file_name()?.to_string_lossy();
+    let is_foreign = origin::refusal(Path::new(""), &file_name).is_some();
+    let text = Text::read(elf, None)?;
+    let source = Source::read(elf, &text, addresses, &|_| false).unwrap_or_default();
+    let product = Product::new(&text, file_name.into(), is_foreign);
+
+    let call = |frame: &Frame<'_>| Call {
+        function: frame.function().to_string(),
+        file: frame.file.to_string(),
+        line: frame.line,
+        is_own: !frame.name.text.is_empty() && product.is_own(frame),
+        takes_lock: frame.name.takes_lock(),
+    };
+    let calls_at = |address: &u64| match text.function_at(*address) {
+        Some(function) => source.frames(function, *address).iter().map(call).collect(),
+        None => Vec::new(),
+    };
+    Some(addresses.iter().map(calls_at).collect())
 }
 
 /// The site names of the functions at these sorted addresses.

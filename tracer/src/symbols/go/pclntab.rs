@@ -122,6 +122,7 @@ pub(super) struct Func<'a> {
     pub(super) name: u32,
     pub(super) id: u8,
     pub(super) is_assembly: bool,
+    pcsp: u32,
     pcfile: u32,
     pcln: u32,
     unit: u32,
@@ -193,6 +194,7 @@ impl<'a> Table<'a> {
                 name: u32_at(fixed, 4)?,
                 id,
                 is_assembly: flags & FUNC_FLAG_ASM != 0,
+                pcsp: u32_at(fixed, 16)?,
                 pcfile: u32_at(fixed, 20)?,
                 pcln: u32_at(fixed, 24)?,
                 unit: u32_at(fixed, 32)?,
@@ -254,6 +256,11 @@ impl<'a> Table<'a> {
 
     pub(super) fn lines(&self, func: &Func<'_>) -> Option<Values> {
         self.values(func, func.pcln, u32::MAX)
+    }
+
+    /// The size of the function's frame at each instruction, without the return address.
+    pub(super) fn frame_sizes(&self, func: &Func<'_>) -> Option<Values> {
+        self.values(func, func.pcsp, u32::MAX)
     }
 
     pub(super) fn pcdata(&self, func: &Func<'_>, index: usize) -> Option<Values> {

@@ -31,6 +31,14 @@ impl fmt::Write for Bounded {
 }
 
 impl Name {
+    /// Whether a thread that blocks in this function waits for a lock.
+    pub(super) fn takes_lock(&self) -> bool {
+        // musl's functions jump to their timed forms. The last one is Abseil's.
+        let others = ["mutex_timedlock", "_timedrdlock", "_timedwrlock", "Mutex::LockSlow"];
+        self.sync.or(slow_path_of(&self.text)) == Some(Kind::Lock)
+            || others.iter().any(|it| self.text.ends_with(it))
+    }
+
     pub(in crate::symbols) fn new(symbol: &[u8]) -> Name {
         let symbol = str::from_utf8(symbol).unwrap_or_default();
         // Rust's legacy symbols contain dots, and end with `17h`, 16 digits and `E`.
