@@ -1,5 +1,6 @@
 //! Describes fault events for the timeline.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::NodeId;
@@ -15,12 +16,27 @@ use crate::{FaultEvent, FaultOp, Span};
 /// Longer lists of links are replaced by a count.
 const LINKS_SHOWN: usize = 8;
 const LOST_WRITES_SHOWN: usize = 3;
+/// Faults are extended in steps of this length. A smaller delay is that of a timer.
+const EXTENSION_MIN_NS: u64 = 50_000_000;
 
 pub(super) fn push_faults(faults: &[FaultEvent], steps: &mut Vec<Step>) {
+    let mut planned_ends = BTreeMap::new();
     for event in faults {
         let group = Group::of_fault(&event.fault);
+        let lasts = event
+            .lasts_ns
+            .filter(|_| event.op == FaultOp::Inject && event.params.contains_key("links"));
+        planned_ends.extend(lasts.map(|it| (event.id, event.time.saturating_add(it))));
+        let extension = planned_ends.get(&event.id).map_or(0, |it| event.time.saturating_sub(*it));
+
         let text = match event.op {
             FaultOp::Inject => Some(injected(event, group)),
+            FaultOp::Heal if extension >= EXTENSION_MIN_NS => healed(event, group).map(|text| {
+                format!(
+                    "{text}, {} ms late: a fault on links lasts until it has affected a message",
+                    extension / 1_000_000
+                )
+            }),
             FaultOp::Heal => healed(event, group),
             FaultOp::Evidence => observed(event),
             FaultOp::Skip => None,
@@ -336,5 +352,19 @@ mod tests {
                 "restart of n1"
             ]
         );
+    }
+
+    #[test]
+    fn a_partition_that_outlasts_its_duration_says_why() {
+        let mut inject = FaultEvent::new(0, 0, FaultOp::Inject, "partition-one");
+        inject.lasts_ns = Some(200_000_000);
+        inject.params.insert("links".into(), json!(["n1->n2"]));
+
+        for (time, is_late) in [(201_000_000, false), (700_000_000, true)] {
+            let (heal, mut steps) =
+                (FaultEvent::new(0, time, FaultOp::Heal, "partition-one"), Vec::new());
+            push_faults(&[inject.clone(), heal], &mut steps);
+            assert_eq!(steps[1].text.contains("ms late"), is_late, "{}", steps[1].text);
+        }
     }
 }

@@ -213,6 +213,11 @@ fn panic_at(lines: &[String], at: usize) -> Option<Vec<usize>> {
 
 /// Whether the line is part of a stack trace, or blank.
 fn is_frame(line: &str) -> bool {
+    // Consul and Nomad indent every record.
+    if begins_with_date(line.trim_start()) && line.starts_with(' ') {
+        return false;
+    }
+
     let is_go_call = line.ends_with(')')
         && line.split_once('(').is_some_and(|(name, _)| name.contains('.') && !name.contains(' '));
     // backtrace_symbols(3) and gdb.
@@ -222,6 +227,11 @@ fn is_frame(line: &str) -> bool {
         || is_go_call
         || is_native
         || FRAME_PREFIXES.iter().any(|prefix| line.starts_with(prefix))
+}
+
+fn begins_with_date(text: &str) -> bool {
+    let shape = text.bytes().take(10).map(|it| if it.is_ascii_digit() { b'0' } else { it });
+    matches!(&Vec::from_iter(shape)[..], b"0000-00-00" | b"0000/00/00")
 }
 
 /// Whether the line names an exception, as in `java.io.IOException: closed` or `KeyError: 3`.
@@ -323,5 +333,11 @@ mod tests {
         let kept = excerpt(&log);
         assert_eq!((kept.len(), cause(&kept).as_deref()), (TAIL_LINES, Some("giving up")));
         assert_eq!(cause(&excerpt("\n")), None);
+    }
+
+    #[test]
+    fn an_indented_record_is_no_stack_frame() {
+        let log = excerpt("==> Started\n\n    2023-11-14T22:13:24.615Z [ERROR] store: damaged\n");
+        assert!(identify_plain(&log, true).unwrap().ends_with("store: damaged"));
     }
 }
