@@ -4,6 +4,7 @@
 //! part of the `results` API. The methods of their types are in the modules that use them.
 
 mod breach;
+mod hangs;
 mod host;
 mod quirks;
 mod rejections;
@@ -22,6 +23,7 @@ use serde_json::{Map, Value as Json};
 use workloads::Keys;
 
 pub use breach::BreachKind;
+pub use hangs::{Silence, Silences, Stack};
 pub use host::{Entry, Host, Interface, Listing};
 pub use quirks::Quirks;
 pub use rejections::REJECTIONS;
@@ -220,6 +222,12 @@ pub struct Internal {
     pub unkeyed_programs: std::collections::BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_reads: Option<NodeReads>,
+    /// Absent in old runs; see [`Quirks`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub silences: Option<Silences>,
+    /// At the end of a traced run that seemed stuck. A node's likeliest cause comes first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stacks: Vec<Stack>,
     /// `model.needs_majority`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_majority: bool,

@@ -253,6 +253,8 @@ pub enum Action {
     WatchSites(Vec<tracer::SiteWatch>),
     /// Begin (`true`) or end a survey of the points that nodes reach.
     Survey(bool),
+    /// Record the threads that spin or wait for a lock, and did so at the previous sample too.
+    SampleStacks,
     /// Hold the thread of the latest `Reached`; answered by `Stalled`.
     Stall { node: NodeId, fault: FaultId },
     /// Release the thread that this stall holds.
@@ -358,6 +360,7 @@ pub struct Complete {
 pub enum Note {
     States(Box<crate::manifest::StateResults>),
     Actions(crate::manifest::ActionResults),
+    Silences(crate::manifest::Silences),
     /// The system does not support this optional operation type.
     Untested(&'static str),
     /// A scripted trigger that the run depends on never fired. Holds the message for the user.

@@ -2,6 +2,7 @@
 
 mod directed;
 mod evidence;
+mod hangs;
 mod injection;
 mod majority;
 mod planning;
@@ -55,6 +56,9 @@ pub struct Faults {
     pub operator: Operator,
     pub restarts: Restarts,
     pub rejoining: majority::Rejoining,
+    /// A node that is silent for no known reason, and whether a fault waits for its answer.
+    pub silent: Option<NodeId>,
+    awaits_answer: bool,
     choices: Stream,
     /// Selects the faults that trigger a rush of the clients.
     rushes: Stream,
@@ -159,6 +163,8 @@ impl Faults {
             choices: Stream::new(seed, CHOICES),
             rushes: Stream::new(seed, RUSHES),
             triggers_rush: false,
+            silent: None,
+            awaits_answer: false,
             rejoining: Default::default(),
             queue,
             traps: Traps::new(stalls, seed),
@@ -287,7 +293,12 @@ impl Faults {
             let awaits_turn = pending.turn.is_some() && may_wait && !nodes.are_serving();
             let awaits_node =
                 may_wait && pending.is_independent() && self.awaited(nodes).next().is_some();
-            match awaits_turn || awaits_node || self.must_wait(&pending, now, nodes) {
+            self.awaits_answer = self.may_cure_hang(&pending);
+            match awaits_turn
+                || awaits_node
+                || self.awaits_answer
+                || self.must_wait(&pending, now, nodes)
+            {
                 true => self.postpone(pending, now),
                 false => self.inject(pending, now, nodes, out),
             }

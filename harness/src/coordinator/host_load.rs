@@ -11,6 +11,9 @@ pub struct HostLoad {
     pub late_after: Nanos,
     /// Whether the host is probed under faults too, and not only in the recovery.
     pub is_probed_early: bool,
+    /// The probes since the last heal.
+    pub probes: u64,
+    pub late_probes: u64,
     last_probe: Nanos,
     overloaded: Vec<(Nanos, Nanos)>,
 }
@@ -21,6 +24,8 @@ impl HostLoad {
         HostLoad {
             late_after: ms(plan.timing.election_timeout_ms_min) / 4,
             is_probed_early: checks_availability && !plan.is_deterministic,
+            probes: 0,
+            late_probes: 0,
             last_probe: 0,
             overloaded: Vec::new(),
         }
@@ -28,6 +33,9 @@ impl HostLoad {
 
     /// Marks the time since the previous probe as overloaded, if this probe is late or overdue.
     pub fn probed(&mut self, now: Nanos, late: Nanos) {
+        self.probes += 1;
+        self.late_probes += u64::from(late > self.late_after);
+
         let since = std::mem::replace(&mut self.last_probe, now);
         if late <= self.late_after && now.saturating_sub(since) <= nanos(limits::PROBE_GAP) {
             return;
@@ -42,6 +50,7 @@ impl HostLoad {
     /// The overloads under faults, if the host was probed then.
     pub fn healed(&mut self, now: Nanos) -> Option<Note> {
         self.probed(now, 0);
+        (self.probes, self.late_probes) = (0, 0);
         self.is_probed_early.then(|| Note::Overloaded(self.overloaded.clone()))
     }
 }

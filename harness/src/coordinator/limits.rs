@@ -37,6 +37,10 @@ pub const JOIN_RETRY: Duration = Duration::from_secs(1);
 /// While lagging nodes catch up, the recovery limit is extended up to this factor.
 pub const CATCH_UP_FACTOR: u64 = 4;
 
+/// A shorter recovery limit does not shorten the wait for a silent node.
+pub const SILENCE_MIN: Duration = Duration::from_secs(5);
+/// The time between two samples of the stacks. Only what is stuck in both is reported.
+pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// A recovery limit below this is extended if the system is down or has served no client.
 pub const EXTENDED_RECOVERY_BELOW: Duration = Duration::from_secs(120);
 
@@ -102,3 +106,6 @@ pub const OVERLOADS_KEPT: usize = 10_000;
 pub const SELF_HINTS: u32 = 20;
 /// The number of most recent indeterminate operations whose late replies are still checked.
 pub const OVERDUE_MAX: usize = 4_096;
+
+/// The first message id of local reads. The operator may share their client, and uses lower ids.
+pub const FIRST_LOCAL_READ_ID: u64 = 1 << 32;

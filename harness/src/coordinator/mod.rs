@@ -13,6 +13,7 @@ mod client;
 mod clients;
 mod command_service;
 mod commands;
+mod conclusion;
 mod continuity;
 mod director;
 pub mod event;
@@ -39,6 +40,7 @@ mod replicas;
 mod restarts;
 mod rounds;
 mod selection;
+mod silence;
 mod startup;
 mod successes;
 mod support;
@@ -118,6 +120,10 @@ pub struct Coordinator {
     /// Present if nodes support `local-read`.
     replicas: Option<Replicas>,
     continuity: Continuity,
+    silence: Option<silence::Account>,
+    /// Whether a wait after the last heal has reached its limit, so that stacks may be of use.
+    seems_stuck: bool,
+    is_deterministic: bool,
 }
 
 /// The nodes' breaches of the node contract.
@@ -176,6 +182,9 @@ impl Coordinator {
             commands: commands::Scheduler::new(&plan),
             rounds: Rounds::new(&plan),
             continuity: Continuity::new(&plan),
+            silence: silence::Account::new(&plan),
+            seems_stuck: false,
+            is_deterministic: plan.is_deterministic,
             aim: aims.then(|| Aim::new(seed, &plan.faults.moments)),
             support: Some(support),
             director: Director::new(&plan),
@@ -270,8 +279,22 @@ impl Coordinator {
     pub fn is_healed(&self) -> bool {
         matches!(
             self.phase,
-            Phase::Recovering(_) | Phase::Draining | Phase::FinalReads { .. } | Phase::Comparing
+            Phase::Recovering(_)
+                | Phase::Draining
+                | Phase::FinalReads { .. }
+                | Phase::Comparing
+                | Phase::Concluding
+                | Phase::Sampling { .. }
         )
+    }
+
+    /// Whether the run may be long only because a node is silent, or catches up.
+    pub fn awaits_silent_node(&self) -> bool {
+        let is_last = matches!(
+            self.phase,
+            Phase::Comparing | Phase::Concluding | Phase::Sampling { .. } | Phase::Stopping { .. }
+        );
+        self.silence.as_ref().is_some_and(|it| it.has_waited || is_last)
     }
 
     /// The manifest note whose emission makes a real-time driver start its load probes.
@@ -319,6 +342,7 @@ impl Coordinator {
         }
 
         let is_late_reply = matches!(event, Event::AnsweredLate { .. });
+        self.silence.iter_mut().for_each(|it| it.observe(now, &event, &self.nodes));
         self.dispatch(now, event, &mut out);
         if is_late_reply {
             return out;
@@ -334,6 +358,10 @@ impl Coordinator {
         self.advance(now, &mut out);
         self.director.iter_mut().for_each(|it| it.follow(&out[followed..]));
         self.publish_watches(&mut out);
+        // The exit of a test command says nothing about any one node.
+        if let Some(silence) = self.silence.as_mut().filter(|_| self.commands.is_none()) {
+            silence.follow(now, &out, self.faults.disturbance(&self.nodes));
+        }
 
         if let Some(aim) = &mut self.aim {
             aim.follow(&out, &mut self.clients);

@@ -16,6 +16,7 @@ use super::nodes::Process;
 use super::recovery::RecoveryWait;
 use super::replicas::Replicas;
 use super::rounds::{Context, Goal, Rounds};
+use super::silence::Account;
 use super::support::Support;
 use crate::host::guardian::NodeSignal;
 use crate::manifest::LivenessFailure::{Membership, UnresponsiveNode};
@@ -35,7 +36,7 @@ pub(super) enum Phase {
     Restoring { until: Nanos },
     /// The workload continues until the cluster makes progress.
     Recovering(RecoveryWait),
-    /// Pending operations complete.
+    /// Pending operations complete, and unanswered ones are repeated.
     Draining,
     /// Clients are idle while the last blocks propagate, in a system with a confirmation depth.
     Settling { until: Nanos },
@@ -43,6 +44,10 @@ pub(super) enum Phase {
     FinalReads { until: Nanos, reserve: Duration, ok: u64 },
     /// The nodes' local states are compared.
     Comparing,
+    /// Unanswered commands of `[api]` are repeated. Any earlier, they could overwrite a difference.
+    Concluding,
+    /// Between the two samples of the stacks.
+    Sampling { until: Nanos },
     /// Nodes are stopped: with SIGTERM, or with SIGKILL if `killing`.
     Stopping { until: Nanos, killing: bool },
     /// The run is over, or has not begun.
@@ -62,6 +67,7 @@ impl Phase {
             Phase::Settling { .. } => "settling",
             Phase::FinalReads { .. } => "final reads",
             Phase::Comparing => "comparing nodes",
+            Phase::Concluding | Phase::Sampling { .. } => "concluding",
             Phase::Stopping { .. } => "stopping",
             Phase::Finished => "finished",
         }
@@ -86,13 +92,17 @@ impl Coordinator {
             | Phase::Healing { until }
             | Phase::Restoring { until }
             | Phase::Settling { until }
+            | Phase::Sampling { until }
             | Phase::Stopping { until, .. } => Some(*until),
             // After the deadline no operation is invoked, and pending ones have their own timeouts.
             Phase::FinalReads { until, .. } => Some(*until).filter(|until| *until > now),
             Phase::Recovering(wait) => Some(wait.until(now)),
             Phase::Comparing => self.replicas.as_ref().and_then(Replicas::next_wakeup),
             Phase::Preparing => self.rounds.as_ref().map(|_| self.startup.until),
-            Phase::Closing | Phase::Draining | Phase::Finished => None,
+            Phase::Draining | Phase::Concluding => {
+                self.silence.as_ref().and_then(Account::repeat_at).filter(|at| *at > now)
+            }
+            Phase::Closing | Phase::Finished => None,
         };
 
         let faults = match self.phase {
@@ -153,6 +163,8 @@ impl Coordinator {
     }
 
     fn advance_rounds(&mut self, now: Nanos, out: &mut Vec<Action>) {
+        let silence = self.silence.as_ref().filter(|_| matches!(self.phase, Phase::Comparing));
+        let patience = silence.and_then(|it| it.patience(now));
         let Coordinator { rounds: Some(rounds), faults, nodes, clients, workload, .. } = self
         else {
             return;
@@ -161,7 +173,16 @@ impl Coordinator {
         let is_healed = faults.is_healed()
             && faults.operator.actions.is_idle()
             && faults.operator.membership_problem().is_none();
-        rounds.advance(&mut Context { now, is_healed, epoch, nodes, clients, workload, out });
+        rounds.advance(&mut Context {
+            now,
+            is_healed,
+            epoch,
+            patience,
+            nodes,
+            clients,
+            workload,
+            out,
+        });
         faults.suspend(now, rounds.needs_calm(now));
 
         // Later differences would only be consequences of this one.
@@ -212,6 +233,7 @@ impl Coordinator {
             if faults_act {
                 self.faults.count(self.totals());
                 self.clients.limit_writes(now);
+                self.faults.silent = self.silence.as_ref().and_then(|it| it.suspect(now)).cloned();
                 self.faults.advance(now, &mut self.nodes, out);
                 self.clients.need_load(self.faults.awaits_effect());
                 if self.faults.take_rush() {
@@ -225,6 +247,7 @@ impl Coordinator {
             }
 
             if let (Phase::Comparing, Some(replicas)) = (&self.phase, &mut self.replicas) {
+                replicas.patience = self.silence.as_ref().and_then(|it| it.patience(now));
                 replicas.advance(now, out);
             }
 
@@ -303,19 +326,35 @@ impl Coordinator {
             Phase::Healing { until } => self.await_nodes(now, until, out),
             Phase::Restoring { until } => self.await_restoration(now, until, out),
             Phase::Recovering(_) => self.await_progress(now, out),
-            Phase::Draining => (self.clients.is_idle() && are_commands_idle).then(|| {
+            Phase::Draining => {
+                let is_idle = self.clients.is_idle() && are_commands_idle;
+                if !is_idle || self.rounds.is_none() && self.repeat_unanswered(now, out) {
+                    return None;
+                }
                 let time = self.recovery.confirmation.map(|it| it.time()).unwrap_or_default();
-                Phase::Settling { until: now.saturating_add(nanos(time.min(self.recovery.limit))) }
-            }),
+                Some(Phase::Settling {
+                    until: now.saturating_add(nanos(time.min(self.recovery.limit))),
+                })
+            }
             Phase::Settling { until } => (now >= until).then(|| self.begin_final_reads(now)),
             Phase::FinalReads { .. } => self.await_final_reads(now, out),
-            Phase::Comparing if self.rounds.is_some() => {
-                self.are_rounds_done().then(|| self.begin_stop(now, Ending::Completed, out))
-            }
+            Phase::Comparing if self.rounds.is_some() => self.are_rounds_done().then(|| {
+                self.close_rounds(out);
+                Phase::Concluding
+            }),
             Phase::Comparing => {
-                out.push(Action::Note(Note::Replicas(self.replicas.as_ref()?.result()?)));
-                Some(self.begin_stop(now, Ending::Completed, out))
+                let result = self.replicas.as_ref()?.result()?;
+                self.seems_stuck |= !result["problem"].is_null();
+                out.push(Action::Note(Note::Replicas(result)));
+                Some(self.complete(now, out))
             }
+            Phase::Concluding => {
+                (!self.repeat_unanswered(now, out)).then(|| self.complete(now, out))
+            }
+            Phase::Sampling { until } => (now >= until).then(|| {
+                out.push(Action::SampleStacks);
+                self.begin_stop(now, Ending::Completed, out)
+            }),
             Phase::Stopping { until, killing } => self.await_exits(now, until, killing, out),
             Phase::Finished => None,
         }
@@ -414,6 +453,7 @@ impl Coordinator {
     fn begin_recovery(&mut self, now: Nanos, out: &mut Vec<Action>) -> RecoveryWait {
         out.extend(self.host_load.healed(now).map(Action::Note));
         out.push(Action::Note(Note::Healed));
+        self.silence.iter_mut().for_each(|it| it.healed_at = Some(now));
 
         let must_answer = |id: &NodeId| {
             let mut correct = self.nodes.correct();
@@ -464,7 +504,10 @@ impl Coordinator {
         }
 
         self.commands.iter_mut().for_each(|it| it.finish(now));
-        out.push(Action::Note(Note::Recovery(wait.end(now, &self.nodes, members, answers))));
+        let recovery = wait.end(now, &self.nodes, members, answers);
+        self.seems_stuck |= recovery.waited >= recovery.limit;
+        self.silence.iter_mut().for_each(|it| it.is_stuck = !recovery.unmet.is_empty());
+        out.push(Action::Note(Note::Recovery(recovery)));
         self.clients.drain(now, limits::FINAL_READS);
         Some(Phase::Draining)
     }
@@ -504,7 +547,13 @@ impl Coordinator {
 
         self.clients.is_idle().then(|| match &mut self.replicas {
             Some(replicas) => {
-                replicas.exclude(|node| self.nodes.has_failed(node));
+                let hung = Vec::from_iter(
+                    self.nodes
+                        .ids
+                        .iter()
+                        .filter(|id| self.silence.as_ref().is_some_and(|it| it.is_hung(id))),
+                );
+                replicas.exclude(|node| self.nodes.has_failed(node) || hung.contains(&node));
                 replicas.begin(now, self.workload.replica_keys());
                 Phase::Comparing
             }
@@ -513,7 +562,7 @@ impl Coordinator {
                 self.pursue(now, Some(Goal::Conclude));
                 Phase::Comparing
             }
-            None => self.begin_stop(now, Ending::Completed, out),
+            None => self.complete(now, out),
         })
     }
 
@@ -527,6 +576,15 @@ impl Coordinator {
 
         let until = until.max(now.saturating_add(nanos(limits::FINAL_READS)));
         Phase::FinalReads { until, reserve: self.recovery.verification_time, ok: self.totals().ok }
+    }
+
+    /// Ends a run that has gone through all its checks.
+    fn complete(&mut self, now: Nanos, out: &mut Vec<Action>) -> Phase {
+        if !self.needs_stacks() {
+            return self.begin_stop(now, Ending::Completed, out);
+        }
+        out.push(Action::SampleStacks);
+        Phase::Sampling { until: now.saturating_add(nanos(limits::SAMPLE_INTERVAL)) }
     }
 
     fn await_exits(
@@ -590,9 +648,8 @@ impl Coordinator {
         }
         out.extend(self.clients.unclear.take().map(Action::Note));
         out.extend(self.faults.operator.actions.close().map(Note::Actions).map(Action::Note));
-        out.extend(
-            self.rounds.take().map(|mut it| Action::Note(Note::States(it.results().into()))),
-        );
+        self.close_rounds(out);
+        self.note_silences(out);
 
         let orderly = ending == Ending::Completed;
         self.commands.iter().for_each(|it| it.note_results(out));

@@ -15,6 +15,7 @@ use workloads::Operation;
 use workloads::generator::Generators;
 
 use super::event::Nanos;
+use super::limits;
 use crate::manifest::Quirks;
 use crate::nemesis::availability::Terms;
 use crate::nemesis::heuristics::Heuristics;
@@ -187,6 +188,8 @@ pub struct RecoveryPlan {
     pub may_extend: bool,
     /// Whether the limit also applies to a replica that is unavailable in the final comparison.
     pub awaits_replicas: bool,
+    /// The kinds of operation that need no answer.
+    pub blocking: Vec<String>,
     /// The protocol family's definition of progress.
     pub progress: Progress,
     /// When a block is final, if the system declares it.
@@ -239,6 +242,13 @@ impl Schedule {
             Schedule::Confirmation(confirmation) => Some(confirmation),
             Schedule::Random | Schedule::Episodes(_) => None,
         }
+    }
+}
+
+impl RecoveryPlan {
+    /// How long a node is awaited that is silent, or still catches up.
+    pub fn longest_wait(&self) -> Duration {
+        self.limit.max(limits::SILENCE_MIN).saturating_mul(limits::CATCH_UP_FACTOR as u32)
     }
 }
 

@@ -20,8 +20,9 @@ use serde_json::{Value as Json, json};
 
 use super::event::{Action, ClientIndex, Nanos, nanos};
 use super::plan::ClientPlan;
+use super::silence::Patience;
+use reader::LOCAL_READ;
 pub(super) use reader::Reader;
-use reader::{FIRST_MSG_ID, LOCAL_READ};
 pub use versioned::Versioned;
 
 /// Only this many of the most recently used keys are compared.
@@ -72,6 +73,13 @@ pub struct Replicas {
     /// The first such refusal since all nodes last answered.
     unavailable_since: Option<Nanos>,
     unserved: Vec<Unserved>,
+    pub patience: Option<Patience>,
+    began: Nanos,
+    /// Why a key was left undecided.
+    unconverged: Option<String>,
+    /// The values of the current key at the previous attempt, and when a node last caught up a little.
+    previous: BTreeMap<NodeId, Json>,
+    progressed_at: Option<Nanos>,
 }
 
 impl Replicas {
@@ -97,6 +105,11 @@ impl Replicas {
             recovery_end: None,
             unavailable_since: None,
             unserved: Vec::new(),
+            patience: None,
+            began: 0,
+            unconverged: None,
+            previous: BTreeMap::new(),
+            progressed_at: None,
         })
     }
 
@@ -116,7 +129,7 @@ impl Replicas {
 
     /// Whether a message id belongs to a `local-read` request.
     pub fn is_own(msg_id: u64) -> bool {
-        msg_id >= FIRST_MSG_ID
+        msg_id >= super::limits::FIRST_LOCAL_READ_ID
     }
 
     /// Leaves nodes out of the comparison, before it begins.
@@ -130,6 +143,8 @@ impl Replicas {
         replica_keys.retain(|key| self.used.insert(key.to_string(), 0).is_none());
         self.queue = replica_keys.into();
         self.queue.extend(std::mem::take(&mut self.keys).into_values());
+        self.queue.retain(|_| !self.nodes.is_empty());
+        self.began = now;
         (self.due, self.until) = (now, now.saturating_add(nanos(CONVERGENCE_TIMEOUT)));
     }
 
@@ -184,13 +199,23 @@ impl Replicas {
         let outage_end = self.unavailable_since.filter(|_| self.unserved.is_empty()).map(|since| {
             since.saturating_add(nanos(CONVERGENCE_TIMEOUT)).max(self.recovery_end.unwrap_or(0))
         });
-        if now < self.until.max(outage_end.unwrap_or(0)) {
+        let node = &self.nodes[self.answers.len()];
+        let is_awaited = self
+            .patience
+            .as_ref()
+            .is_some_and(|it| it.awaited.contains(node) && (now - self.began) / 2 < it.longest);
+        if is_awaited {
+            // If it returns, it needs time to catch up.
+            self.progressed_at = Some(now);
+        }
+        if is_awaited || now < self.until.max(outage_end.unwrap_or(0)) {
             let pause = if now < self.until { RETRY_PAUSE } else { OUTAGE_PAUSE };
             self.due = now.saturating_add(nanos(pause));
             return;
         }
 
         let node = &self.nodes[std::mem::take(&mut self.answers).len()];
+        self.previous.clear();
         self.unserved.push(Unserved {
             node: node.clone(),
             key: self.queue.pop_front().unwrap_or_default(),
@@ -217,8 +242,17 @@ impl Replicas {
         let answers = self.nodes.iter().zip(std::mem::take(&mut self.answers));
         let values = answers.filter_map(|(node, value)| Some((node.clone(), value?))).collect();
         let agree = agree(&values);
-        if !agree && now < self.until {
-            self.due = now.saturating_add(nanos(RETRY_PAUSE));
+        let is_catching_up = self.is_catching_up(now, &values);
+        let longest = self.patience.as_ref().map_or(0, |it| it.longest);
+        if !agree && (now < self.until || is_catching_up && now - self.began < longest) {
+            (self.due, self.previous) = (now.saturating_add(nanos(RETRY_PAUSE)), values);
+            return;
+        }
+        if !agree && is_catching_up {
+            self.unconverged = self
+                .queue
+                .pop_front()
+                .map(|key| format!("the copies of {key} still differ, and still change"));
             return;
         }
         let Some(key) = self.queue.pop_front() else { return };
@@ -228,6 +262,16 @@ impl Replicas {
         }
     }
 
+    /// Whether some nodes, but not all, have lately changed their value of a differing key.
+    fn is_catching_up(&mut self, now: Nanos, values: &BTreeMap<NodeId, Json>) -> bool {
+        let previous = std::mem::take(&mut self.previous);
+        let changed = previous.iter().filter(|(node, it)| values.get(*node) != Some(*it)).count();
+        if self.patience.is_some() && (1..previous.len()).contains(&changed) {
+            self.progressed_at = Some(now);
+        }
+        self.progressed_at.is_some_and(|at| now - at < nanos(CONVERGENCE_TIMEOUT))
+    }
+
     /// The result of both comparisons, once the final one is over.
     pub fn result(&self) -> Option<Json> {
         self.queue.is_empty().then(|| {
@@ -235,7 +279,7 @@ impl Replicas {
             let mut result = json!({
                 "compared": self.compared,
                 "differing": Vec::from_iter(earlier.chain(&self.differing)),
-                "problem": self.unserved.first().map(|it| &it.problem),
+                "problem": self.unserved.first().map(|it| &it.problem).or(self.unconverged.as_ref()),
             });
 
             if let Some(Unserved { key, unavailable_at: Some(at), .. }) = self.unserved.first() {
@@ -277,6 +321,7 @@ mod tests {
         let mut replicas = Replicas::new(&plan, Duration::ZERO).unwrap();
         keys.iter().for_each(|key| replicas.used(&json!(key)));
         replicas.recovery_end = Some(RECOVERY_END);
+        replicas.patience = Some(Patience { longest: RECOVERY_END, ..Patience::default() });
         replicas.begin(0, vec![json!("a")]);
         loop {
             if let Some(result) = replicas.result() {
@@ -345,5 +390,16 @@ mod tests {
         let lost = ask(&["b"], |node, key, _| Some(json!(if key == "a" { "down" } else { node })));
         assert!(lost["unavailable_at"].as_u64() >= Some(RECOVERY_END), "{lost}");
         assert_eq!([&lost["unserved"], &lost["differing"][0]["key"]], ["a", "b"]);
+    }
+
+    #[test]
+    fn a_replica_that_catches_up_is_awaited_and_never_accused() {
+        let after = |seconds: u64| {
+            ask(&[], |node, _, now| {
+                Some(json!(if node == "n1" { seconds } else { seconds.min(now / 1_000_000_000) }))
+            })
+        };
+        assert_eq!(after(80), json!({ "compared": 1, "differing": [], "problem": null }));
+        assert!(after(800)["problem"].is_string() && after(800)["differing"] == json!([]));
     }
 }

@@ -24,8 +24,10 @@ use super::event::{Action, Complete, Nanos, nanos};
 use super::nodes::{Node, Nodes, Process};
 use super::plan::{Plan, RoundsPlan};
 use super::replicas::CONVERGENCE_TIMEOUT;
+use super::silence::Patience;
 use crate::manifest::{FinalState, StateResults, record_attempt};
 use crate::programs::api::Completion;
+use crate::programs::runner::shows_fence;
 use crate::system::api::{FENCE, SETUP, is_scripted_fence};
 use burst::Burst;
 use locality::Locality;
@@ -56,6 +58,8 @@ pub struct Context<'a> {
     /// Whether no fault or action is in force.
     pub is_healed: bool,
     pub epoch: Epoch,
+    /// Present in the last comparison of a cluster that has recovered.
+    pub patience: Option<Patience>,
     pub nodes: &'a mut Nodes,
     pub clients: &'a mut Clients,
     pub workload: &'a mut Generators,
@@ -435,11 +439,26 @@ impl Rounds {
 
     fn conclude(&mut self, context: &mut Context<'_>) {
         let limit = self.plan.recovery_limit.max(CONVERGENCE_TIMEOUT);
+        let (unread, patience) =
+            (self.unread(context.nodes), context.patience.clone().unwrap_or_default());
+        let has_time = (context.now - self.goal_since) / 2 < patience.longest;
+        let is_awaited = has_time
+            && self.states.fence.is_some()
+            && unread.iter().any(|it| patience.awaited.contains(it));
+        self.scanner.silent = if is_awaited { patience.awaited } else { Vec::new() };
+
+        // A fence rises only once in each burst, so a node may catch up for long without a sign.
+        let may_catch_up = unread.iter().any(|node| {
+            let is_behind = matches!(self.states.readings.get(node), Some(Reading::Behind(_)));
+            is_behind && patience.is_cheap || self.has_progressed(node, self.goal_since)
+        });
+        let wait = nanos(limit).max(if may_catch_up { patience.longest } else { 0 });
+
         self.timers.deadline = match self.states.fence {
             _ if self.is_suspicious() => {
                 self.goal_since.saturating_add(nanos(limit.saturating_add(OVERTIME)))
             }
-            Some(_) => self.timers.fenced_at.saturating_add(nanos(limit)),
+            Some(_) => self.timers.fenced_at.saturating_add(wait),
             None => self.goal_since + nanos(CONVERGENCE_TIMEOUT),
         };
 
@@ -450,16 +469,16 @@ impl Rounds {
         } else if self.is_complete && !self.is_suspicious() {
             self.timers.deadline = context.now + nanos(OVERTIME);
             self.locality = Some(Locality::new(self.states.samples().cloned().collect()));
-        } else if context.now >= self.timers.deadline {
-            let unread = self.unread(context.nodes);
+        } else if context.now >= self.timers.deadline && !is_awaited {
+            let recently = context.now.saturating_sub(wait / 2);
+            let is_slow =
+                |node: &NodeId| context.patience.is_some() && self.has_progressed(node, recently);
             let lagging =
                 unread.into_iter().find_map(|node| match self.states.readings.get(&node) {
-                    Some(Reading::Behind(reply)) if self.states.samples().next().is_some() => {
-                        Some(FinalState::Lagging {
-                            node,
-                            waited_ns: nanos(limit),
-                            reply: reply.clone(),
-                        })
+                    Some(Reading::Behind(reply))
+                        if self.states.samples().next().is_some() && !is_slow(&node) =>
+                    {
+                        Some(FinalState::Lagging { node, waited_ns: wait, reply: reply.clone() })
                     }
                     _ => None,
                 });
@@ -468,6 +487,10 @@ impl Rounds {
         } else {
             self.rewrite_once(context.now);
         }
+    }
+
+    fn has_progressed(&self, node: &NodeId, since: Nanos) -> bool {
+        self.scanner.progressed_at.get(node).is_some_and(|at| *at >= since)
     }
 
     fn prove_locality(&mut self, Context { now, nodes, out, .. }: &mut Context<'_>) {
@@ -491,6 +514,9 @@ impl Rounds {
         };
 
         let problem = |(node, reading): (&NodeId, &Reading)| match reading {
+            Reading::Behind(reply) if shows_fence(reply, fence) => {
+                Some(format!("{node} shows its fence, but not its state in time"))
+            }
             Reading::Behind(reply) => {
                 Some(format!("`{}` at {node} does not show {fence}, but `{reply}`", api.fence.read))
             }

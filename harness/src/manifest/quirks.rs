@@ -45,6 +45,8 @@ pub struct Quirks {
     pub no_convergence: bool,
     /// The draws of a traced run come from shared streams, and a clock read takes virtual time.
     pub shared_streams: bool,
+    /// Unanswered requests are not repeated, and neither kills nor comparisons wait for a silent node.
+    pub no_silences: bool,
 }
 
 impl Manifest {
@@ -67,6 +69,7 @@ impl Manifest {
             short_comparison: !self.internal.awaits_replicas,
             no_blank_lines: !self.internal.compares_blank_lines,
             no_convergence: !self.internal.checks_convergence,
+            no_silences: self.internal.silences.is_none(),
             shared_streams: is_lockstep && !self.internal.keys_draws,
         }
     }

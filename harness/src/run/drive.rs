@@ -123,6 +123,7 @@ impl Prepared {
         }
 
         let mut extra = vec![recovery.limit.saturating_sub(scenario.recovery_limit.0)];
+        extra.push(recovery.longest_wait());
         extra.extend(plan.commands.iter().map(Selection::extra_time));
         if !recovery.verification_time.is_zero() {
             extra.extend([recovery.verification_time, recovery.durable_within.unwrap_or_default()]);

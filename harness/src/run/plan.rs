@@ -147,6 +147,7 @@ impl Prepared {
             limit: self.recovery_limit(),
             may_extend: can.virtual_time && !self.hooks.stays_down && !self.quirks.short_recovery,
             awaits_replicas: !self.quirks.short_comparison,
+            blocking: system.model.blocking.clone(),
             progress: system.family().progress,
             confirmation: system.promises.confirmation(),
             forwards: system.model.forwards && can.routes_messages,

@@ -74,6 +74,7 @@ impl Prepared {
         let is_elsewhere = self.quirks.host_settings || self.restored.is_some() || self.is_packed();
         let is_old = self.quirks.short_recovery
             || self.quirks.short_comparison
+            || self.quirks.no_silences
             || self.quirks.no_convergence
                 && !self.workloads.read_at_each_node(Quirks::default()).is_empty()
             || self.backend().is_traced()

@@ -8,9 +8,9 @@ use results::timeline::{Op, Subject};
 use results::{Check, RunDir, RunManifest, RunVerdict};
 
 use crate::host::shell::quoted;
-use crate::judge::UNEXPECTED_EXIT;
 pub use crate::judge::causes::EXIT_DELAY_NS;
 use crate::judge::causes::causes;
+use crate::judge::{LIVENESS, UNEXPECTED_EXIT};
 
 /// Records other than exits get the time at which their thread blocked. Moments are also multiples of this.
 const MARGIN_NS: u64 = 1_000_000;
@@ -76,6 +76,8 @@ impl Moment {
         let mut line = format!("whitewater debug {run} --gdb --at {:.3}s", self.at as f64 / 1e9);
         if let Some((node, exit)) = self.node.as_ref().zip(self.exit.as_ref()) {
             line += &format!(" --node {} --before={}", quoted(node.as_str()), quoted(exit));
+        } else if let Some(node) = self.node.as_ref().filter(|_| self.check == LIVENESS) {
+            line += &format!(" --node {}", quoted(node.as_str()));
         }
         line
     }

@@ -33,6 +33,9 @@ pub struct Model {
     /// The system needs an operator once it has lost its majority.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_majority: bool,
+    /// The operations that may wait for ever by design, each by its `f` in the history.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub blocking: Vec<String>,
 }
 
 fn yes() -> bool {
@@ -46,7 +49,11 @@ fn minority() -> String {
 impl Model {
     /// The part that `run.json` has as `system_model`, where released readers refuse other keys.
     pub fn recorded(&self) -> SystemModel {
-        let shared = serde_json::json!(Model { needs_majority: false, ..self.clone() });
+        let shared = serde_json::json!(Model {
+            needs_majority: false,
+            blocking: Vec::new(),
+            ..self.clone()
+        });
         SystemModel::deserialize(shared).expect("the other fields are the same")
     }
 }

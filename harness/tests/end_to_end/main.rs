@@ -44,6 +44,7 @@ mod foreign_workloads;
 mod formats;
 mod full_disk;
 mod gdb;
+mod hangs;
 mod histories;
 mod interrupted;
 mod isolation_levels;

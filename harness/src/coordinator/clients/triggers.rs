@@ -10,6 +10,7 @@ use crate::coordinator::event::{Action, ClientIndex, Nanos};
 use crate::coordinator::nodes::Nodes;
 use crate::coordinator::op_script::Script;
 use crate::coordinator::op_source::NextOp;
+use crate::coordinator::silence::Repeat;
 use crate::nemesis::moments::{Condition, Seen};
 
 impl Clients {
@@ -42,6 +43,32 @@ impl Clients {
             NextOp { operation: drawn.operation.clone(), at: self.source.since_begin(now), node };
         self.invoke(client, next, false, now, workload, out);
         Some(drawn)
+    }
+
+    /// Asks a node again, with a new operation.
+    pub fn repeat(
+        &mut self,
+        now: Nanos,
+        repeat: &Repeat,
+        workload: &mut Generators,
+        out: &mut Vec<Action>,
+    ) {
+        let mut source = std::mem::take(&mut self.source);
+        let draw = |workload: &mut Generators, client| {
+            if let Some(command) = &repeat.command {
+                return Some(Drawn::wanted(command.clone()));
+            }
+            // A drawn value could equal one of a script, so only reads follow that.
+            let kind = repeat
+                .kind
+                .filter(|it| !source.is_scripted() && workload.kinds(client).contains(it));
+            let drawn = kind.and_then(|it| workload.draw(client, it, None));
+            drawn.or_else(|| {
+                Some(Drawn::wanted(source.next(client, now, false, workload)?.operation))
+            })
+        };
+        self.direct(now, Some(&repeat.node), workload, draw, out);
+        self.source = source;
     }
 
     /// When the next scripted operation is due.

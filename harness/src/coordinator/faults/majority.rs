@@ -155,7 +155,8 @@ impl Faults {
             return Vec::new();
         }
         self.rejoining.next_probe = now.saturating_add(nanos(PROBE_INTERVAL));
-        self.awaited(nodes).cloned().collect()
+        let silent = self.silent.as_ref().filter(|_| self.awaits_answer);
+        self.awaited(nodes).chain(silent).cloned().collect()
     }
 
     /// Whether an operation ran outside faults and recovery. The recovery ends once the `witnesses`

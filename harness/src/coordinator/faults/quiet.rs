@@ -42,6 +42,10 @@ impl Faults {
         if self.is_suspended {
             return Some("the states of the nodes differ, and are read again");
         }
+        // A fault that belongs to an event cannot wait.
+        if self.may_cure_hang(pending) && !pending.is_independent() {
+            return Some("a node does not answer, and a restart could hide a hang");
+        }
         if self.is_futile(pending, nodes) {
             return Some("the cluster is not ready for an action");
         }

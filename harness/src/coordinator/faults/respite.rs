@@ -74,7 +74,7 @@ impl Respite {
 }
 
 /// A fault that only waits for its effect disturbs nothing.
-fn disturbs(fault: &ActiveFault) -> bool {
+pub(super) fn disturbs(fault: &ActiveFault) -> bool {
     match fault.effect_state {
         EffectState::ExtendedUntil(_) => false,
         EffectState::Unobserved => !fault.links.is_empty(),

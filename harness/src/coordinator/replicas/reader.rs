@@ -8,11 +8,10 @@ use protocol::message::Reply;
 use serde_json::Value as Json;
 
 use crate::coordinator::event::{Action, ClientIndex, Nanos, nanos};
+use crate::coordinator::limits::FIRST_LOCAL_READ_ID;
 
 /// The request that reads a key from a node's local state.
 pub const LOCAL_READ: &str = "local-read";
-/// The first message id. The operator may share the client index, and uses lower ids.
-pub const FIRST_MSG_ID: u64 = 1 << 32;
 /// The timeout of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -48,7 +47,12 @@ pub struct Reader {
 
 impl Reader {
     pub fn new(client: ClientIndex) -> Reader {
-        Reader { client, timeout: REQUEST_TIMEOUT, next_msg_id: FIRST_MSG_ID, in_flight: None }
+        Reader {
+            client,
+            timeout: REQUEST_TIMEOUT,
+            next_msg_id: FIRST_LOCAL_READ_ID,
+            in_flight: None,
+        }
     }
 
     pub fn with_timeout(self, timeout: Duration) -> Reader {

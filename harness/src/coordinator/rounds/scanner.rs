@@ -13,10 +13,12 @@ use crate::coordinator::event::{Action, ClientIndex, Nanos};
 use crate::coordinator::replicas::Reader;
 use crate::manifest::Quirks;
 use crate::programs::runner::{Answer, Request, shows_fence};
-use crate::system::api::{Api, Lines, Read};
+use crate::system::api::{Api, FIRST_FENCE, Lines, Read};
 use crate::words::truncate;
 
 const REPLY_CHARS: usize = 200;
+/// The progress of a node is seen if it lags by fewer fences.
+const FENCES_SEARCHED: usize = 1_000;
 
 /// The state of a node.
 #[derive(Clone, Debug)]
@@ -47,6 +49,12 @@ pub struct Scanner {
     /// The nodes that remain, the next one last.
     queue: Vec<NodeId>,
     readings: Vec<(NodeId, Reading)>,
+    /// The nodes that are asked only for their fence, so that a slow read of the state cannot pass
+    /// for silence.
+    pub silent: Vec<NodeId>,
+    /// The earlier fence that each lagging node showed last, and when it rose.
+    shown: BTreeMap<NodeId, Option<u64>>,
+    pub progressed_at: BTreeMap<NodeId, Nanos>,
 }
 
 impl Scanner {
@@ -59,7 +67,17 @@ impl Scanner {
         // The runner applies the timeout to each command.
         let timeout = op_timeout.saturating_mul(api.reads.len() as u32 + 3);
         let reader = Reader::new(client).with_timeout(timeout);
-        Scanner { api, quirks, reader, fence: 0, queue: Vec::new(), readings: Vec::new() }
+        Scanner {
+            api,
+            quirks,
+            reader,
+            fence: 0,
+            queue: Vec::new(),
+            readings: Vec::new(),
+            silent: Vec::new(),
+            shown: BTreeMap::new(),
+            progressed_at: BTreeMap::new(),
+        }
     }
 
     pub fn is_idle(&self) -> bool {
@@ -86,7 +104,8 @@ impl Scanner {
         };
 
         let (fence, reads) = ([&self.api.fence.read], self.api.reads.iter().map(|it| &it.text));
-        let commands = fence.into_iter().chain(reads).chain(fence).cloned().collect();
+        let rest = reads.chain(fence).filter(|_| !self.silent.contains(node));
+        let commands = fence.into_iter().chain(rest).cloned().collect();
         self.reader.request(
             now,
             node,
@@ -110,10 +129,30 @@ impl Scanner {
 
         let reading = match reply {
             Ok(AnyReply::Known(Reply::Error { text, .. })) => Reading::Failed(text.clone()),
-            Ok(reply) => self.reading(now, &node, &Answer::all(reply)),
+            Ok(reply) => {
+                let answers = Answer::all(reply);
+                self.note_progress(now, &node, &answers);
+                self.reading(now, &node, &answers)
+            }
             Err(why) => Reading::Failed(why.to_owned()),
         };
         self.readings.push((node, reading));
+    }
+
+    fn note_progress(&mut self, now: Nanos, node: &NodeId, answers: &[Answer]) {
+        let [behind] = answers else {
+            self.shown.remove(node);
+            return;
+        };
+
+        let shown = (FIRST_FENCE..=self.fence)
+            .rev()
+            .take(FENCES_SEARCHED)
+            .find(|it| shows_fence(&behind.text, *it));
+        let has_risen = self.shown.insert(node.clone(), shown).is_some_and(|before| shown > before);
+        if has_risen || self.silent.contains(node) {
+            self.progressed_at.insert(node.clone(), now);
+        }
     }
 
     fn lines(&self, answers: &[Answer]) -> BTreeMap<usize, Lines> {

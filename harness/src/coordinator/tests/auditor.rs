@@ -122,6 +122,7 @@ impl Auditor {
             }
             Action::FailDisk { .. } | Action::Excuse { .. } | Action::Supervise { .. } => {}
             Action::Survey(_)
+            | Action::SampleStacks
             | Action::WatchSites(_)
             | Action::Stall { .. }
             | Action::EndStall(_) => {}

@@ -10,6 +10,7 @@ mod overlap;
 mod recovery;
 mod routing;
 mod scripted_links;
+mod silence;
 mod simulation;
 mod simulator;
 

@@ -189,6 +189,7 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
         },
         recovery: RecoveryPlan {
             awaits_replicas: true,
+            blocking: Vec::new(),
             limit: seconds(20),
             may_extend: true,
             progress: checker::families::Progress::Leader,

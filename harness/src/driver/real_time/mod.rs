@@ -416,7 +416,7 @@ impl RealTime {
                     }
                 }
 
-                Action::HealDisks(_) | Action::EndStall(_) => {}
+                Action::HealDisks(_) | Action::EndStall(_) | Action::SampleStacks => {}
                 Action::Survey(_) | Action::WatchSites(_) | Action::Stall { .. } => {
                     self.fail("sites need traced lockstep".to_owned());
                 }

@@ -258,6 +258,7 @@ impl Recorder {
             Note::Breach { node, kind, what } => self.breach(time, node, kind, what),
             Note::Overloaded(intervals) => manifest.internal.host_overloaded = Some(intervals),
             Note::States(results) => manifest.internal.states = Some(results),
+            Note::Silences(all) => manifest.internal.silences = Some(all),
             Note::Actions(results) => manifest.internal.actions = Some(results),
             Note::Commands(results) => manifest.internal.commands = Some(results),
 

@@ -22,6 +22,9 @@ use crate::host::guardian::NodeSignal;
 use crate::host::supervisor;
 use crate::net::{FaultCounters, FaultId, LinkTable, TableError};
 
+/// The wait for a silent node raises the limit on syscalls by this factor.
+const HANG_FACTOR: u64 = 8;
+
 /// Executes nodes in virtual time. Undocumented methods implement the [`Action`] of their name.
 pub(super) trait Driver {
     type Timer;
@@ -62,6 +65,8 @@ pub(super) trait Driver {
     fn heal_disks(&mut self, _: FaultId) {}
 
     fn begin_workload(&mut self) {}
+
+    fn sample_stacks(&mut self) {}
 
     /// See [`Snapshot::busy_loop`].
     fn busy_loop(&self) -> Option<String> {
@@ -159,13 +164,20 @@ pub(super) trait Driver {
             let sim = self.sim();
             // A cluster that is stuck needs time to be found so.
             let factor = if sim.coordinator.is_healed() { 2 } else { 1 };
-            let is_spent =
-                sim.syscalls_max.take_if(|it| sim.stats.syscalls / factor > *it).is_some();
+            let is_over = |limit: &mut u64| {
+                let used = sim.stats.syscalls / factor;
+                used > *limit
+                    && (used / HANG_FACTOR > *limit || !sim.coordinator.awaits_silent_node())
+            };
+            let is_spent = sim.syscalls_max.take_if(is_over).is_some();
             if sim.turns != before
                 && sim.ending.is_none()
                 && (interrupt.take().is_some() || is_spent || sim.stops.contains(&sim.turns))
             {
                 sim.stopped.iter_mut().for_each(|stopped| stopped.push(sim.turns));
+                if is_spent || self.busy_loop().is_some() {
+                    self.sample_stacks();
+                }
                 self.dispatch(Event::Interrupted);
             }
         }
@@ -269,6 +281,7 @@ pub(super) trait Driver {
             Action::FailDisk { node, id, fault } => self.fail_disk(&node, id, fault),
             Action::HealDisks(id) => self.heal_disks(id),
             Action::WatchSites(watches) => return self.watch_sites(&watches),
+            Action::SampleStacks => self.sample_stacks(),
             Action::Survey(is_on) => return self.survey(is_on),
             Action::Stall { node, fault } => {
                 let at = sim.index(&node)?;

@@ -29,6 +29,7 @@ pub fn excuse(manifest: &Manifest, checks: &mut [Check]) {
     let has_child_crashed = manifest.internal.child_crashes.iter().any(|it| it.excuse.is_none());
     let may_follow = |check: &Check| match check.name.as_str() {
         LOG_ALARMS | ASSERTIONS => false,
+        LIVENESS if manifest.has_hung_before(*since) => false,
         UNEXPECTED_EXIT if has_child_crashed => false,
         UNEXPECTED_EXIT => !manifest.exits.is_empty() && manifest.exits.iter().all(is_orderly),
         _ => {

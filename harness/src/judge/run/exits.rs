@@ -1,5 +1,8 @@
 //! `unexpected-exit`: nodes exit only when a fault stops them, and their children do not crash.
 
+use std::collections::BTreeSet;
+
+use results::fault_log::{FaultEvent, FaultEvidence};
 use results::manifest::UnexpectedExit;
 use results::{Check, CheckVerdict};
 use serde::Serialize;
@@ -82,4 +85,22 @@ pub fn notes(manifest: &Manifest) -> impl Iterator<Item = String> {
             excuse.as_ref()?
         ))
     })
+}
+
+/// A sentence for each node that had to be killed after SIGTERM.
+pub fn slow_shutdowns(faults: &[FaultEvent]) -> BTreeSet<String> {
+    let note = |(at, event): (usize, &FaultEvent)| {
+        let FaultEvidence::Terminated { terminated, .. } = event.observed() else { return None };
+        // Another fault may have killed it within its grace period.
+        let earlier = faults[..at].iter().rev().take_while(|it| it.time == event.time);
+        let mut beside = earlier.chain(faults[at..].iter().take_while(|it| it.time == event.time));
+        let was_killed = beside
+            .any(|it| it.id == event.id && it.observed().signalled_node() == Some(&terminated));
+        was_killed.then(|| {
+            format!(
+                "{terminated} did not exit within the grace period after SIGTERM, and was killed"
+            )
+        })
+    };
+    faults.iter().enumerate().filter_map(note).collect()
 }

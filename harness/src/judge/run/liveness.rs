@@ -14,7 +14,7 @@ use serde_json::json;
 use super::activity::{Activity, Kind};
 use crate::host::suspensions;
 use crate::judge::compat;
-use crate::judge::finding::{Examined, Finding};
+use crate::judge::finding::{Examined, Finding, Findings};
 use crate::judge::signature::Signature;
 use crate::manifest::LivenessFailure::{self, ClosedPort, RefusedOperation, UnresponsiveNode};
 use crate::manifest::{Absences, Manifest, Part, Periods, Response, Responses, Service, Unhealthy};
@@ -260,6 +260,10 @@ pub fn check(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) ->
             _ => check,
         };
     }
+    if let Some(check) = hung_nodes(manifest, recovery).or_else(|| blocked_kinds(manifest)) {
+        return check;
+    }
+
     let waited_s = recovery.waited_ns as f64 / 1e9;
     if !shortfall.doubts.is_empty() {
         let reason = format!("{}; the wait lasted {waited_s:.1} s", shortfall.doubts.join("; "));
@@ -273,6 +277,61 @@ pub fn check(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) ->
         && manifest.internal.service.as_ref().is_none_or(|it| it.served_again.is_empty());
     let what = if is_only_ready { "all nodes were ready" } else { "progress" };
     Check::new(LIVENESS, CheckVerdict::Valid, format!("{what} {waited_s:.2} s after the last heal"))
+}
+
+/// A finding for each node that stayed silent while the others served.
+fn hung_nodes(manifest: &Manifest, recovery: &Recovery) -> Option<Check> {
+    let mut all = Vec::new();
+    for silence in manifest.silences().filter(|it| it.kind.is_none()) {
+        let Some(waited_ns) = silence.overdue_ns else { continue };
+        let reason = format!(
+            "{silence}, although it was asked for {:.0} s after the last heal",
+            waited_ns as f64 / 1e9
+        );
+        let may_be_starting = Some(waited_ns / 2) < manifest.times.ready;
+        let doubt =
+            may_be_starting.then(|| "that is less than twice the first startup time".to_owned());
+        if let Some(why) =
+            doubt.or(why_undecided(manifest, &later_wait(manifest, recovery, waited_ns)))
+        {
+            return Some(Check::new(
+                LIVENESS,
+                CheckVerdict::Unknown,
+                format!("{reason}; but {why}"),
+            ));
+        }
+
+        let were_all_running =
+            manifest.exits.iter().all(|it| Some(it.time) < manifest.times.healed_at);
+        let check = Check::new(LIVENESS, CheckVerdict::Violation, reason)
+            .with_evidence(json!({ "nodes": [silence.node], WERE_ALL_RUNNING: were_all_running }));
+        all.push(
+            finding(check, &[UnresponsiveNode])
+                .with_headline("Hung node: a node that answered before no longer does."),
+        );
+    }
+    Findings { all, examined: Examined::Whole }.into_check()
+}
+
+/// A single kind of request may block by design, so its silence decides nothing.
+fn blocked_kinds(manifest: &Manifest) -> Option<Check> {
+    let overdue = Vec::from_iter(manifest.silences().filter(|it| it.overdue_ns.is_some()));
+    let kind = overdue.first()?.kind.as_ref()?;
+    let clauses = Vec::from_iter(overdue.iter().take(QUOTED_MAX).map(ToString::to_string));
+
+    let advice = format!(
+        "If the operation blocks by design, set `model.blocking = [{kind:?}]`. If it is only slow, raise --op-timeout."
+    );
+    Some(Check::new(LIVENESS, CheckVerdict::Unknown, clauses.join("; ")).with_advice(&advice))
+}
+
+/// A wait that outlasted the recovery, with all probes of the host since the last heal.
+pub(super) fn later_wait(manifest: &Manifest, recovery: &Recovery, waited_ns: u64) -> Recovery {
+    let mut wait = Recovery { waited_ns, ..recovery.clone() };
+    if let Some(all) = manifest.internal.silences.as_ref().filter(|it| it.probes > 0) {
+        (wait.probes, wait.late_probes) = (all.probes, all.late_probes);
+    }
+    wait
 }
 
 /// The unmet conditions are one finding, because each usually follows from those before it. An old
@@ -377,7 +436,8 @@ pub(super) fn why_undecided(manifest: &Manifest, recovery: &Recovery) -> Option<
     if manifest.internal.unclear_outputs.iter().any(|it| it.while_calm > 0) {
         return Some("some reads could not be understood: see node-contract".into());
     }
-    if manifest.internal.needs_majority && manifest.internal.majority_lost_at.is_some() {
+    let lost_at = manifest.internal.majority_lost_at.filter(|_| manifest.internal.needs_majority);
+    if lost_at.is_some_and(|at| !manifest.has_hung_before(at)) {
         return Some("the requested faults left no majority, which the system needs (`model.needs_majority`)".into());
     }
     if let Some(breach) = manifest.breaches.first() {

@@ -25,6 +25,7 @@ pub(super) mod regression;
 pub(super) mod replicas;
 pub(super) mod run_checks;
 mod samples;
+mod stacks;
 mod states;
 mod tested;
 pub(super) mod traces;
@@ -287,8 +288,10 @@ impl RunJudge<'_> {
         let mut caveats = outside_files::judge(manifest, &mut checks);
         caveats.extend(manifest.caveats.clone());
         caveats.extend(exits::notes(manifest));
+        caveats.extend(exits::slow_shutdowns(faults));
         caveats.extend(run_checks::unclear_outputs(manifest, false));
         caveats.extend(manifest.internal.commands.iter().flat_map(|it| it.notes.clone()));
+        stacks::explain(manifest, &mut checks);
         locate(run, &mut checks);
         actions::excuse(manifest, &mut checks);
         actions::explain_vacuity(manifest, &mut checks);

@@ -4,12 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::NodeId;
 use results::evidence::{Evidence, Omitted, Repeats};
-use results::manifest::Recovery;
 use results::{Check, CheckVerdict};
 use serde::Deserialize;
 use serde_json::{Map, Value as Json, json};
 
-use super::liveness::{LIVENESS, WERE_ALL_RUNNING, is_settled, why_undecided};
+use super::liveness::{LIVENESS, WERE_ALL_RUNNING, is_settled, later_wait, why_undecided};
 use crate::difference::{self, Difference, pointer};
 use crate::judge::finding::{Examined, Finding, Findings};
 use crate::judge::signature::{OTHER, Signature, UNANSWERED};
@@ -93,7 +92,7 @@ fn is_overdue(manifest: &Manifest, unavailable_at: Option<u64>) -> bool {
         return false;
     };
 
-    let wait = update!(Recovery { waited_ns: at.saturating_sub(healed), ..recovery.clone() });
+    let wait = later_wait(manifest, recovery, at.saturating_sub(healed));
     manifest.times.first_fault.is_some()
         && manifest.outside_model.is_empty()
         && wait.waited_ns >= recovery.limit_ns

@@ -122,6 +122,11 @@ pub fn completed(manifest: &Manifest) -> Check {
 }
 
 fn extent(manifest: &Manifest) -> Check {
+    if manifest.has_endless_loop() {
+        let reason = "the run was stopped at an endless loop, or at a very long computation without a syscall";
+        let advice = "If the computation does end, shorten it, or run in real time (--mode tcp).";
+        return Check::new("completed", CheckVerdict::Unknown, reason).with_advice(advice);
+    }
     if let Some(limit) = manifest.stopped_at_wall_limit {
         let end_s = manifest.times.end.unwrap_or(0) as f64 / 1e9;
         let of_time =

@@ -4,17 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::NodeId;
 use results::evidence::Evidence;
-use results::manifest::Recovery;
 use results::{Check, CheckVerdict};
 
-use super::liveness::{LIVENESS, is_settled, why_undecided};
+use super::liveness::{LIVENESS, is_settled, later_wait, why_undecided};
 use super::replicas::REPLICAS;
 use crate::judge::finding::{Examined, Finding, Findings};
 use crate::manifest::{DifferingField, Divergence, FinalState, Manifest, StateResults};
 use crate::words::{plural, truncate};
 
 /// The anomaly of a node that never shows the last fence.
-const LAGGING: &str = "lagging";
+pub(super) const LAGGING: &str = "lagging";
 /// The paths that a sentence lists, and the length of a read in a signature.
 const LISTED_MAX: usize = 3;
 const READ_CHARS: usize = 100;
@@ -90,7 +89,7 @@ pub fn check(manifest: &Manifest, earlier: &[Check]) -> Option<Check> {
 
 /// It takes the wait that would decide `liveness`.
 fn lagging(manifest: &Manifest, node: &NodeId, waited_ns: u64, reason: String) -> Check {
-    let wait = manifest.recovery.clone().map(|it| update!(Recovery { waited_ns, ..it }));
+    let wait = manifest.recovery.as_ref().map(|it| later_wait(manifest, it, waited_ns));
     if let Some(why) = wait.and_then(|it| why_undecided(manifest, &it)) {
         return Check::new(REPLICAS, CheckVerdict::Unknown, format!("{reason}; but {why}"));
     }

@@ -208,7 +208,7 @@ impl Signature {
 
     pub(super) fn is_about_progress(&self) -> bool {
         [LIVENESS, AVAILABILITY].contains(&self.check.as_str())
-            || self.check == REPLICAS && self.cause == UNANSWERED
+            || self.check == REPLICAS && self.anomaly() == UNANSWERED
     }
 
     /// Orders by specificity: crashes, other messages of the system, protocol invariants, history

@@ -94,11 +94,11 @@ impl Criteria {
         let exempt = Criteria::searched_runs(tally) + self.ineffective_runs(tally);
         let open = undecided + tally.known_undecided - exempt;
         if open as f64 > self.undecided_max * (runs - exempt) as f64 {
-            let (checks, set) = tally.undecided.iter().max_by_key(|(_, set)| set.count)?;
+            let (kind, set) = tally.undecided.iter().max_by_key(|(_, set)| set.count)?;
             return Some(format!(
                 "{open} of {runs} runs are undecided, more than --max-undecided allows; most often {}, \
                  first with seed {}: {}",
-                checks.join(", "),
+                kind.checks.join(", "),
                 set.first.seed_text(),
                 set.first.reason
             ));

@@ -208,3 +208,16 @@ impl ShrinkResult {
 
 /// The maximum number of patterns in a group.
 pub(super) const PATTERNS_MAX: usize = 1_000;
+
+/// What undecided runs are grouped by.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Undecided {
+    pub checks: Vec<String>,
+    pub hang: Option<String>,
+}
+
+impl Undecided {
+    pub fn of(record: &Record) -> Undecided {
+        Undecided { checks: record.undecided.clone(), hang: record.hang.clone() }
+    }
+}

@@ -104,6 +104,12 @@ pub struct Record {
     /// For a failed run of the workload `api`: the templates of its last burst.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub last_burst: BTreeSet<String>,
+    /// The templates that it tried without success.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub refused: BTreeSet<String>,
+    /// For an undecided run: where a node loops or waits, as `in FUNCTION`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hang: Option<String>,
     /// The soak's CPU time since its previous record; `None` in older records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_ms: Option<u64>,
@@ -435,6 +441,8 @@ pub mod tests {
             cost_ms: None,
             omitted: Omitted::new(),
             last_burst: BTreeSet::new(),
+            refused: BTreeSet::new(),
+            hang: None,
             new_states: None,
             is_starved: false,
             base: None,

@@ -44,6 +44,7 @@ pub mod merge;
 pub mod observe;
 pub mod pattern;
 pub mod plan;
+mod refusals;
 pub mod repeat;
 pub mod reports;
 mod retries;

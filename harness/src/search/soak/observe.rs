@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use results::coverage::Coverage;
+use results::evidence::Evidence;
 use results::{Check, CheckVerdict, Overall, RunDir, RunVerdict, Span};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -119,6 +120,8 @@ impl Place {
             cost_ms: None,
             omitted,
             last_burst: Default::default(),
+            refused: BTreeSet::new(),
+            hang: None,
             new_states: None,
             is_starved: false,
             base: None,
@@ -182,6 +185,7 @@ pub fn record_in(
         (it.fault.clone(), FaultTally { injected: it.injected, effective: it.effective })
     });
 
+    let coverage = Coverage::of(verdict);
     let mut record = Record {
         faults: Some(faults.collect()),
         ineffective_groups: ineffective_groups(verdict),
@@ -190,7 +194,14 @@ pub fn record_in(
         undecided: names(CheckVerdict::Unknown),
         ok: verdict.stats.get("ok").and_then(Json::as_u64).unwrap_or(0),
         disruption: crate::judge::Disruption::of(verdict),
-        exercised: Coverage::of(verdict).map(|coverage| coverage.counts),
+        refused: coverage
+            .iter()
+            .flat_map(|it| &it.templates)
+            .filter(|(_, has_succeeded)| !**has_succeeded)
+            .map(|(source, _)| source.clone())
+            .collect(),
+        hang: verdict.checks.iter().find_map(hang_of),
+        exercised: coverage.map(|it| it.counts),
         p99_ms: number("latency_ms_p99"),
         outage_ms: number("outage_ms"),
         ok_per_second: number("ok_per_second"),
@@ -249,6 +260,10 @@ fn ineffective_groups(verdict: &RunVerdict) -> Option<BTreeSet<String>> {
     Some(BTreeSet::deserialize(&evidence["ineffective_groups"]).unwrap_or_default())
 }
 
+fn hang_of(check: &Check) -> Option<String> {
+    (check.verdict == CheckVerdict::Unknown).then(|| Evidence::of(check).circumstance)?
+}
+
 /// The reason of the first check with the run's verdict, or of the first harness failure.
 fn reason(verdict: &RunVerdict) -> String {
     let wanted = match verdict.verdict {
@@ -265,7 +280,7 @@ fn reason(verdict: &RunVerdict) -> String {
     let checks = || verdict.checks.iter().filter(|check| check.verdict == wanted);
     let breach = checks().find(|check| check.name == "node-contract");
     let first = match wanted {
-        CheckVerdict::Unknown => breach.or_else(|| checks().next()),
+        CheckVerdict::Unknown => breach.or_else(|| checks().min_by_key(|it| hang_of(it).is_none())),
         _ => checks().next(),
     };
     first.map_or(String::new(), |check| check.reason.clone())

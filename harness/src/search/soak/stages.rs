@@ -23,6 +23,8 @@ const LATE_MIX: [Option<Stage>; 5] =
 /// A failure is damped once this many runs have it, in this share of the runs.
 const FAILURES_MIN: u64 = 3;
 const DAMPED_SHARE: f64 = 0.75;
+/// The share of runs that may still draw a group that never succeeds.
+const RETRY_SHARE: f64 = 0.05;
 
 /// The stage of a cell's run with this index. Faults that the user has selected get every run.
 pub fn stage(prepared: &Prepared, api: &Api, index: u64, seed: u64) -> Option<Stage> {
@@ -56,8 +58,12 @@ pub fn damped(tally: &Tally, api: &Api, cell: usize, seed: u64) -> Omitted {
         // Every run has a group's first template, and one without it may test nothing.
         let weight =
             |(name, count): (&String, &u64)| if api.is_first(name) { *count } else { 2 * count };
-        let most = group.last_bursts.iter().map(weight).max();
-        let suspects = group.last_bursts.iter().filter(|it| Some(weight(*it)) == most);
+        let bursts = group
+            .last_bursts
+            .iter()
+            .filter(|(name, _)| !tally.cells[cell].refusals.is_needed(name));
+        let most = bursts.clone().map(weight).max();
+        let suspects = bursts.filter(|it| Some(weight(*it)) == most);
         let suspects = Vec::from_iter(suspects.map(|(name, _)| name));
         let is_covered = suspects.iter().any(|name| all.values().any(|it| it == *name));
         let chosen =
@@ -76,10 +82,29 @@ pub fn damped(tally: &Tally, api: &Api, cell: usize, seed: u64) -> Omitted {
     all
 }
 
+/// The groups that a run omits, because none of their templates has ever succeeded. A few runs keep
+/// them, since another configuration or version may accept them.
+pub fn futile_groups(tally: &Tally, api: &Api, cell: usize, seed: u64) -> Vec<String> {
+    let has_succeeded = |source: &String| {
+        tally.exercised.as_ref().is_some_and(|it| it.templates.get(source) == Some(&true))
+    };
+    let is_futile = |group: &&str| {
+        let mut sources = api.commands.iter().filter(|it| it.group == *group).map(|it| &it.source);
+        !sources.clone().any(has_succeeded)
+            && sources.any(|it| tally.cells[cell].refusals.of(it) >= RUNS_PER_GROUP)
+    };
+
+    let futile = Vec::from_iter(api.groups().into_iter().filter(is_futile).map(str::to_owned));
+    let is_retry = Stream::new(seed, "futile groups").at(0).chance(RETRY_SHARE);
+    if is_retry || futile.len() == api.groups().len() { Vec::new() } else { futile }
+}
+
 #[cfg(test)]
 mod tests {
+    use results::Overall;
+
     use super::super::log::Record;
-    use super::super::log::tests::failed;
+    use super::super::log::tests::{failed, record};
     use super::*;
 
     #[test]
@@ -95,5 +120,48 @@ mod tests {
         let all =
             Vec::from_iter((0..100).flat_map(|seed| damped(&tally, &api, 0, seed).into_values()));
         assert!((60..90).contains(&all.len()) && all.iter().all(|it| it == "PUT-kv-2"), "{all:?}");
+    }
+
+    #[test]
+    fn a_template_is_restored_if_another_stops_succeeding() {
+        let (api, mut tally) =
+            (crate::system::api::tests::api(), Tally::new(1, Default::default()));
+        let is_omitted =
+            |tally: &Tally| (0..20).any(|seed| !damped(tally, &api, 0, seed).is_empty());
+        for run in 0..3 {
+            tally.add(
+                &Record {
+                    last_burst: ["POST-ids".into()].into(),
+                    ..failed(run, &["replicas: ids"])
+                },
+                "",
+            );
+        }
+
+        for run in 3..6 {
+            assert!(is_omitted(&tally));
+            let omitted = [("replicas: ids".into(), "POST-ids".into())].into();
+            let refused = ["DELETE /ids/<id>".into()].into();
+            tally.add(&Record { omitted, refused, ..record(run, Overall::Valid, &[]) }, "");
+        }
+        assert!(!is_omitted(&tally));
+    }
+
+    #[test]
+    fn a_group_is_omitted_until_one_of_its_templates_succeeds() {
+        let (api, mut tally) =
+            (crate::system::api::tests::api(), Tally::new(1, Default::default()));
+        let omitting = |tally: &Tally| {
+            (0..100).filter(|it| futile_groups(tally, &api, 0, *it) == ["kv"]).count()
+        };
+        for run in 0..2 {
+            assert_eq!(omitting(&tally), 0);
+            let refused = ["PUT /kv/<key> 1".into()].into();
+            tally.add(&Record { refused, ..record(run, Overall::Unknown, &[]) }, "");
+        }
+        assert!((80..100).contains(&omitting(&tally)));
+
+        tally.exercised.get_or_insert_default().templates.insert("PUT /kv/<key> 2".into(), true);
+        assert_eq!(omitting(&tally), 0);
     }
 }

@@ -424,6 +424,7 @@ impl<D> Scheduler<'_, D> {
         };
         let damped = stages::damped(self.store.tally(), api, cell, seed);
         proposal.origin.damped = damped.values().cloned().collect();
+        proposal.origin.damped.extend(stages::futile_groups(self.store.tally(), api, cell, seed));
         omitted.extend(damped);
         NextRun { proposal, omitted }
     }

@@ -368,8 +368,8 @@ impl Summary {
         let mut undecided_groups: Vec<UndecidedSummary> = tally
             .undecided
             .iter()
-            .map(|(checks, set)| UndecidedSummary {
-                checks: checks.clone(),
+            .map(|(kind, set)| UndecidedSummary {
+                checks: kind.checks.clone(),
                 count: set.count,
                 first: names.example(set),
                 kept: set.first.kept.clone(),

@@ -9,12 +9,15 @@ use results::coverage::Coverage;
 
 use super::contrast::Contrast;
 use super::effort::Effort;
-use super::groups::{Accepted, FirstRun, Group, GroupKey, KeptRun, PATTERNS_MAX, RunSet, add_to};
+use super::groups::{
+    Accepted, FirstRun, Group, GroupKey, KeptRun, PATTERNS_MAX, RunSet, Undecided, add_to,
+};
 use super::ineffective::Ineffective;
 use super::log::{Experiment, FaultTally, Faults, Inquiry, Record, ShrinkResult, Work};
 use super::observe::Thresholds;
 use super::pattern;
 use super::plan::Plan;
+use super::refusals::Refusals;
 use super::suspicions::Suspicions;
 use super::unexamined::Unexamined;
 use crate::judge::Disruption;
@@ -69,6 +72,7 @@ pub struct CellTally {
     pub effort: [Effort; 2],
     /// By frequent failure and by fault: the runs that omitted it.
     pub omitted: BTreeMap<Omission, u64>,
+    pub refusals: Refusals,
     /// By check.
     pub violated: BTreeMap<String, CheckTally>,
     /// By check: the runs in which it was undecided.
@@ -134,8 +138,7 @@ pub struct Tally {
     pub accepted: BTreeMap<usize, Accepted>,
     /// The failed runs, grouped by signature.
     pub groups: BTreeMap<GroupKey, Group>,
-    /// The undecided runs, grouped by their undecided checks.
-    pub undecided: BTreeMap<Vec<String>, RunSet>,
+    pub undecided: BTreeMap<Undecided, RunSet>,
     pub harness_failures: Option<RunSet>,
     /// By the version of the system under test.
     pub systems: BTreeMap<String, Counts>,
@@ -256,6 +259,7 @@ impl Tally {
                 cell.unsteered.add(record.verdict);
             }
             cell.add_faults(record);
+            cell.refusals.add(record);
             if let Some(Work { syscalls, has_episodes }) = record.work {
                 cell.effort[usize::from(has_episodes)].add(syscalls);
             }
@@ -291,13 +295,13 @@ impl Tally {
                     self.known_undecided += 1;
                     let reason = "undecided in a run with a known failure".to_owned();
                     let open = Record { reason, masked_reason: None, ..record.clone() };
-                    add_to(&mut self.undecided, record.undecided.clone(), &open);
+                    add_to(&mut self.undecided, Undecided::of(record), &open);
                 }
             }
             Overall::Unknown => {
                 self.vacuous_branches +=
                     u64::from(record.origin.is_some() && record.undecided == ["vacuity"]);
-                add_to(&mut self.undecided, record.undecided.clone(), record);
+                add_to(&mut self.undecided, Undecided::of(record), record);
             }
             Overall::HarnessFailure => match &mut self.harness_failures {
                 Some(failures) => failures.add(record),

@@ -35,9 +35,14 @@ impl Driver for Traced {
     fn turn(&mut self, is_overdue: &dyn Fn() -> bool) {
         self.sim.turns += 1;
         if let Err(error) = self.advance(is_overdue) {
-            self.dispatch(Event::HarnessFailed(error.to_string()));
+            let event = self.explain_failure(&error);
+            self.dispatch(event);
         }
         self.sim.stats.syscalls = self.machine.calls();
+    }
+
+    fn sample_stacks(&mut self) {
+        self.record_stacks();
     }
 
     fn busy_loop(&self) -> Option<String> {

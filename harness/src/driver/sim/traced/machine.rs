@@ -66,6 +66,8 @@ pub(super) struct Node {
     pub(super) is_terminating: bool,
     /// The latest crash of a server among its children, whose exit a wrapper may pass on.
     pub(super) child_crash: Option<tracer::Crash>,
+    /// What was stuck at every sample so far.
+    pub(super) blocked: Option<Vec<tracer::hang::Task>>,
     pub(super) stop_signal: StopSignal,
     pub(super) health: HealthPoller,
     pub(super) surveyor: Option<Surveyor>,
@@ -248,6 +250,7 @@ impl Traced {
             has_crash_point: false,
             is_terminating: false,
             child_crash: None,
+            blocked: None,
             stop_signal: StopSignal::default(),
             senders: BTreeSet::new(),
             health: HealthPoller::new(launcher.health_check(id, &read).with_status()),

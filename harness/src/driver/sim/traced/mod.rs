@@ -26,6 +26,7 @@ mod segment;
 mod sightings;
 mod site_requests;
 mod sites;
+mod stacks;
 mod stdio;
 mod supervisors;
 mod tap;

@@ -1,0 +1,44 @@
+//! Repeats what is still unanswered after the last heal, and records what stays so.
+
+use super::Coordinator;
+use super::event::{Action, Nanos, Note};
+use crate::manifest::{FinalState, Silences};
+
+impl Coordinator {
+    /// Sends the next repeat if it is due. Returns whether the run must wait for an answer.
+    pub(super) fn repeat_unanswered(&mut self, now: Nanos, out: &mut Vec<Action>) -> bool {
+        let Some(silence) = &mut self.silence else { return false };
+        while self.clients.pending() == 0
+            && let Some(repeat) = silence.repeat(now)
+        {
+            self.clients.repeat(now, &repeat, &mut self.workload, out);
+        }
+        self.clients.pending() > 0 || silence.repeat_at().is_some()
+    }
+
+    /// Ends the rounds, so that a repeated command cannot change their results.
+    pub(super) fn close_rounds(&mut self, out: &mut Vec<Action>) {
+        if let Some(mut rounds) = self.rounds.take() {
+            let results = rounds.results();
+            self.seems_stuck |=
+                matches!(results.end, Some(FinalState::Lagging { .. } | FinalState::Unread(_)));
+            out.push(Action::Note(Note::States(results.into())));
+        }
+    }
+
+    pub(super) fn needs_stacks(&self) -> bool {
+        let Some(silence) = self.silence.as_ref().filter(|_| self.is_deterministic) else {
+            return false;
+        };
+        self.seems_stuck || silence.silences().iter().any(|it| it.overdue_ns.is_some())
+    }
+
+    pub(super) fn note_silences(&self, out: &mut Vec<Action>) {
+        let Some(silence) = &self.silence else { return };
+        let (probes, late_probes) = (self.host_load.probes, self.host_load.late_probes);
+        let silences = Silences { all: silence.silences(), probes, late_probes };
+        if silences != Silences::default() {
+            out.push(Action::Note(Note::Silences(silences)));
+        }
+    }
+}

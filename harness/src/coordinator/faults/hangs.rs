@@ -1,0 +1,60 @@
+//! Which silences the faults explain, and which faults would cure a hang before it is judged.
+
+use results::fault_group::Group;
+
+use super::Faults;
+use super::respite::disturbs;
+use crate::coordinator::nodes::{Nodes, Process};
+use crate::coordinator::pending_fault::PendingFault;
+use crate::coordinator::plan::Schedule;
+use crate::coordinator::silence::Disturbance;
+use crate::nemesis::impact::NodeSet;
+use crate::nemesis::stall;
+
+impl Faults {
+    pub fn disturbance(&self, nodes: &Nodes) -> Disturbance {
+        let is_restored =
+            !self.operator.actions.owes_undo() && self.operator.membership_problem().is_none();
+        // Nothing says which node an unfinished change has removed.
+        let mut all =
+            Disturbance { nodes: if is_restored { 0 } else { NodeSet::MAX }, is_general: false };
+
+        for fault in self.active.values() {
+            if disturbs(fault) || !fault.links.is_empty() || stall::is_stall(fault.kind) {
+                all.is_general = true;
+                all.nodes |= match fault.kind.group {
+                    Some(Group::ClientLinks | Group::Tcp) => NodeSet::MAX,
+                    _ => !fault.on_members.majority(),
+                };
+            }
+        }
+
+        for (at, node) in nodes.iter().enumerate().filter(|(_, it)| !it.has_completed) {
+            let is_faulty = node.is_damaged() || nodes.byzantine.contains(&node.id);
+            if node.paused && self.is_closed {
+                // The rounds test whether a read needs the other nodes.
+                all.nodes = NodeSet::MAX;
+            } else if node.process != Process::Running || node.paused || is_faulty {
+                all.nodes |= 1 << at;
+            }
+        }
+        all.is_general |= all.nodes != 0;
+        all
+    }
+
+    /// Whether a drawn fault may restart a process while a node is silent. The cause of a hang may
+    /// be on another node, so its targets do not matter.
+    pub(super) fn may_cure_hang(&self, pending: &PendingFault) -> bool {
+        let restarts = match pending.kind.group {
+            Some(Group::Kill | Group::Restart | Group::Process | Group::Damage | Group::Disk) => {
+                true
+            }
+            Some(Group::Membership) => self.plan.membership.is_some(),
+            Some(_) => false,
+            // The operator's actions can do anything.
+            None => true,
+        };
+        let is_drawn = !pending.is_scripted && matches!(self.plan.schedule, Schedule::Random);
+        self.silent.is_some() && restarts && is_drawn
+    }
+}

@@ -1,0 +1,154 @@
+//! A node that hangs is a finding with its stack, and one that is only slow is none.
+
+use std::process::Command;
+
+use results::exit_code::{UNKNOWN, VALID, VIOLATION};
+use serde_json::Value as Json;
+
+use crate::own_networks::allows_with;
+use crate::scene::{Scene, check};
+
+const SYSTEM: &str = "name = 'shelf'
+    command = ['{system_dir}/shelf', '{id}', '{data_dir}', '{options.trait}', '{options.victim}']
+    ports.client = 7000
+    defaults.nodes = 3
+    timing = { election_timeout_ms_min = 100, election_timeout_ms_max = 200 }
+    model = { family = 'none', durable = true, retry_safe = false, peer_delivery = 'fifo' }
+    promises.faults = ['restart-graceful']
+    options.trait = { summary = 'what the victim does', default = 'none' }
+    options.victim = { summary = 'a node, or all', default = 'n3' }
+    [client.http]
+    read = { method = 'GET', path = '/kv/{key}', value = '', missing = [404], unavailable = [503] }
+    write = { method = 'PUT', path = '/tag/{key}', body = '{value}', unavailable = [503] }
+    local_read = { method = 'GET', path = '/local/{key}', value = '', missing = [404] }
+    [api]
+    send.unavailable = [503]
+    fence = { write = 'PUT /kv/fence {value}', read = 'GET /local/fence' }
+    commands = ['PUT /kv/<a|b> <1..9>', 'PUT /tag/t <1..9>']
+    state = ['GET /local/<a|b|t>']";
+const RUN: &str = "run --system shelf.toml --mode lockstep --seed 1 --rate 30 --min-ok 10 --out out --format json";
+const API: &str = "--workload api --faults none --time-limit 3s";
+const REGISTER: &str = "--workload read-write --faults none --time-limit 6s";
+const RESTART: &str = "restart.toml --workload api --time-limit 3s";
+
+fn scene(name: &str, build: &str) -> Option<Scene> {
+    let scene = Scene::new(&format!("hangs-{name}"));
+    scene.file("shelf.c", include_str!("../fixtures/hangs/shelf.c"));
+    scene.file("main.go", include_str!("../fixtures/hangs/main.go"));
+    scene.file("shelf.toml", SYSTEM);
+    scene.file("restart.toml", "faults = []\nfault = [{ kind = 'restart-graceful', at = '2s', for = '200ms', targets = ['n3'] }]");
+
+    let (compiler, arguments) = build.split_once(' ').unwrap();
+    allows_with(&scene, "traced-programs", Some(compiler)).then_some(())?;
+    let mut command = Command::new(compiler);
+    command.args(arguments.split(' ')).env("CGO_ENABLED", "0").current_dir(scene.path(""));
+    assert!(command.status().unwrap().success());
+    Some(scene)
+}
+
+fn shelf(name: &str) -> Option<Scene> {
+    scene(name, "cc -g -O1 -w -pthread -o shelf shelf.c")
+}
+
+fn run(scene: &Scene, flags: &str, flaw: &str, code: u8) -> Json {
+    scene.whitewater(&format!("{RUN} {flags} --option trait={flaw}")).expect(code).json()
+}
+
+#[track_caller]
+fn assert_says(verdict: &Json, name: &str, text: &str) {
+    let reason = &check(verdict, name)["reason"];
+    assert!(reason.as_str().unwrap().contains(text), "{reason}");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_hung_follower_is_a_violation_that_names_its_function() {
+    let Some(scene) = shelf("follower") else { return };
+    for (flags, flaw, function) in [
+        (API, "spin", "wait_for_flag"),
+        (RESTART, "endless-recovery", "lock_again"),
+        (REGISTER, "deadlock", "lock_again"),
+    ] {
+        let verdict = run(&scene, flags, flaw, VIOLATION);
+        assert_eq!(
+            verdict["stats"]["signatures"],
+            serde_json::json!([format!("liveness: unresponsive-node (in {function})")])
+        );
+        assert_says(&verdict, "liveness", "(shelf.c:");
+    }
+
+    let replay = scene.whitewater("replay out/latest --out again").expect(VIOLATION).words();
+    assert!(replay.contains("identical"), "{replay}");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_drawn_kill_does_not_cure_a_hang() {
+    let Some(scene) = shelf("kill") else { return };
+    let verdict = run(
+        &scene,
+        "--workload api --faults kill-all --fault-interval 8s --option victim=n1",
+        "deadlock",
+        VIOLATION,
+    );
+    assert_says(&verdict, "liveness", "n1 has 1 thread waiting for a lock in lock_again");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn one_unanswered_kind_is_undecided_unless_it_blocks_by_design() {
+    let Some(scene) = shelf("kind") else { return };
+    assert_says(
+        &run(&scene, REGISTER, "deadlock-of-tags", UNKNOWN),
+        "liveness",
+        "n3 has not answered `write`",
+    );
+
+    let flags = format!("{API} --option victim=all");
+    let verdict = run(&scene, &flags, "deadlock-of-tags", UNKNOWN);
+    assert_says(&verdict, "liveness", "`PUT-tag-t`");
+    assert_says(&verdict, "liveness", "lock_again");
+
+    scene.file("shelf.toml", SYSTEM.replace("durable =", "blocking = ['PUT-tag-t'], durable ="));
+    run(&scene, &flags, "deadlock-of-tags", VALID);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_slow_node_is_not_accused() {
+    let Some(scene) = shelf("slow") else { return };
+    run(&scene, API, "long-lock", VALID);
+    run(&scene, API, "slow-catch-up", VALID);
+    run(&scene, RESTART, "slow-recovery", UNKNOWN);
+    assert_says(
+        &run(&scene, API, "never-applies", VIOLATION),
+        "replicas",
+        "n3 does not show a write",
+    );
+
+    let has_note =
+        |flaw| run(&scene, RESTART, flaw, VALID)["stats"].to_string().contains("SIGTERM");
+    assert_eq!(["none", "endless-shutdown"].map(has_note), [false, true]);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn an_endless_loop_is_undecided_and_named() {
+    let Some(scene) = shelf("loop") else { return };
+    assert_says(
+        &run(&scene, API, "count", UNKNOWN),
+        "completed",
+        "n3 has 1 thread computing in count_up_to",
+    );
+}
+
+#[test]
+#[ignore = "second tier"]
+fn the_first_waiter_of_a_stripped_go_program_is_named() {
+    let Some(scene) = scene("go", "go build -buildmode=exe -ldflags=-s -o shelf main.go") else {
+        return;
+    };
+    let verdict = run(&scene, &format!("{API} --nodes 1 --recovery-limit 5s"), "none", VIOLATION);
+    assert_eq!(verdict["stats"]["signatures"][0], "liveness: no-progress (in main.store.compact)");
+    assert_says(&verdict, "liveness", "(main.go:18)");
+}
