@@ -424,8 +424,8 @@ impl Known {
         }
     }
 
-    /// The failure as which nights track a finding: its signature, whichever entry matches. Only a
-    /// text that every entry rejects is told apart.
+    /// The key under which nights track a finding: its signature, whichever entry matches. Only a
+    /// text that every entry rejects gets a separate key.
     pub fn track(&self, cause: &Cause, cell: &str) -> Failure {
         let has_text =
             self.naming(cause, cell).any(|(_, it)| it.pattern.matches_reason(&cause.reason));
