@@ -302,5 +302,5 @@ fn the_causes_of_a_soak_are_shown_as_text() {
     browser.wait_for("document.querySelectorAll('#causes td').length > 0");
     let cells =
         browser.eval("[...document.querySelectorAll('#causes td')].map((it) => it.innerText)");
-    assert_eq!(cells, json!(["crash: <b>", "n1 exits; then liveness", "2 of 9", "new"]));
+    assert_eq!(cells, json!(["crash: <b>", "n1 exits; then liveness", "2 of 9", "new", "", ""]));
 }

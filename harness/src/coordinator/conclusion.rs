@@ -1,10 +1,23 @@
-//! Repeats what is still unanswered after the last heal, and records what stays so.
+//! Asks silent nodes again, during the faults and after the last heal, and records what stays unanswered.
+
+use protocol::NodeId;
 
 use super::Coordinator;
 use super::event::{Action, Nanos, Note};
 use crate::manifest::{FinalState, Silences};
 
 impl Coordinator {
+    /// Asks a doubtful node for a local read. Returns a node for whose answer restarts must wait.
+    pub(super) fn call_roll(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<NodeId> {
+        let silence = self.silence.as_ref().filter(|_| !self.is_stopping())?;
+        let can_ask =
+            self.is_under_faults() && self.roll_call.as_ref().is_some_and(|it| it.can_ask());
+        let doubtful = silence.doubtful().filter(|_| can_ask);
+
+        self.roll_call.iter_mut().for_each(|it| it.advance(now, doubtful, out));
+        silence.suspect(now).or(doubtful).cloned()
+    }
+
     /// Sends the next repeat if it is due. Returns whether the run must wait for an answer.
     pub(super) fn repeat_unanswered(&mut self, now: Nanos, out: &mut Vec<Action>) -> bool {
         let Some(silence) = &mut self.silence else { return false };

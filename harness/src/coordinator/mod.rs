@@ -38,6 +38,7 @@ mod recovery;
 mod rejoin;
 mod replicas;
 mod restarts;
+mod roll_call;
 mod rounds;
 mod selection;
 mod silence;
@@ -121,6 +122,7 @@ pub struct Coordinator {
     replicas: Option<Replicas>,
     continuity: Continuity,
     silence: Option<silence::Account>,
+    roll_call: Option<roll_call::RollCall>,
     /// Whether a wait after the last heal has reached its limit, so that stacks may be of use.
     seems_stuck: bool,
     is_deterministic: bool,
@@ -183,6 +185,7 @@ impl Coordinator {
             rounds: Rounds::new(&plan),
             continuity: Continuity::new(&plan),
             silence: silence::Account::new(&plan),
+            roll_call: roll_call::RollCall::new(&plan),
             seems_stuck: false,
             is_deterministic: plan.is_deterministic,
             aim: aims.then(|| Aim::new(seed, &plan.faults.moments)),
@@ -361,6 +364,7 @@ impl Coordinator {
         // The exit of a test command says nothing about any one node.
         if let Some(silence) = self.silence.as_mut().filter(|_| self.commands.is_none()) {
             silence.follow(now, &out, self.faults.disturbance(&self.nodes));
+            self.roll_call.iter_mut().for_each(|it| it.follow(&out));
         }
 
         if let Some(aim) = &mut self.aim {
@@ -436,12 +440,14 @@ impl Coordinator {
             }
 
             Event::Answered { client, msg_id, reply } if Replicas::is_own(msg_id) => {
+                self.roll_call.iter_mut().for_each(|it| _ = it.reader.end(client, msg_id));
                 self.replicas.iter_mut().for_each(|it| it.ended(now, client, msg_id, Ok(&reply)));
                 self.rounds
                     .iter_mut()
                     .for_each(|it| it.scanner.ended(now, client, msg_id, Ok(&reply)));
             }
             Event::AttemptEnded { client, msg_id, why, .. } if Replicas::is_own(msg_id) => {
+                self.roll_call.iter_mut().for_each(|it| _ = it.reader.end(client, msg_id));
                 self.replicas.iter_mut().for_each(|it| it.ended(now, client, msg_id, Err(&why)));
                 self.rounds
                     .iter_mut()

@@ -230,10 +230,11 @@ impl Coordinator {
                 Phase::Closing => true,
                 _ => false,
             };
+            self.faults.silent = self.call_roll(now, out);
             if faults_act {
                 self.faults.count(self.totals());
                 self.clients.limit_writes(now);
-                self.faults.silent = self.silence.as_ref().and_then(|it| it.suspect(now)).cloned();
+
                 self.faults.advance(now, &mut self.nodes, out);
                 self.clients.need_load(self.faults.awaits_effect());
                 if self.faults.take_rush() {
@@ -385,6 +386,7 @@ impl Coordinator {
         // node is catching up. The fallbacks below are for systems without `status`.
         let has_status = self.commands.is_none() && self.nodes.have_status();
         self.recovery.may_extend &= !has_status;
+        self.roll_call.take_if(|_| has_status);
         if !has_status && self.rounds.is_none() && !self.quirks.no_service_evidence {
             self.clients.watch_nodes();
         }

@@ -262,8 +262,8 @@ impl FaultPlan {
 }
 
 impl Plan {
-    /// The number of request senders: the clients, the operator, and one for reading states
-    /// or for killing commands.
+    /// The number of request senders: the clients, the operator, one for reading states
+    /// or for killing commands, and one for the roll call.
     pub fn senders(&self) -> usize {
         self.clients.count
             + 1
@@ -272,6 +272,11 @@ impl Plan {
                     || self.commands.is_some()
                     || self.rounds.is_some(),
             )
+            + usize::from(self.has_roll_call())
+    }
+
+    pub(super) fn has_roll_call(&self) -> bool {
+        !self.quirks.no_silences && (self.rounds.is_some() || self.clients.has_local_reads)
     }
 
     /// The readiness probe: a request without an effect on the checked state.

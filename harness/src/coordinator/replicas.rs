@@ -21,8 +21,7 @@ use serde_json::{Value as Json, json};
 use super::event::{Action, ClientIndex, Nanos, nanos};
 use super::plan::ClientPlan;
 use super::silence::Patience;
-use reader::LOCAL_READ;
-pub(super) use reader::Reader;
+pub(super) use reader::{LOCAL_READ, Reader};
 pub use versioned::Versioned;
 
 /// Only this many of the most recently used keys are compared.

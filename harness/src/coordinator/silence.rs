@@ -27,6 +27,9 @@ const LOCAL: &str = "local read";
 const TIMEOUT_MIN: Nanos = SECOND / 2;
 /// Local reads and health checks have their own timeouts. One that fails after this long is a miss.
 const SLOW_POLL: Nanos = 3 * SECOND / 2;
+/// A node is doubtful once it has owed an answer for this long, in virtual and in real time.
+const HESITATION: Nanos = SECOND / 10;
+const REAL_HESITATION: Nanos = SECOND / 2;
 /// An election may still explain a miss this long after a fault.
 const AFTERMATH: Nanos = 10 * SECOND;
 /// Kills stop waiting if no further miss follows within this time and a timeout.
@@ -103,8 +106,17 @@ struct NodeAccount {
     has_started: bool,
     disturbed_at: Option<Nanos>,
     polled_at: Nanos,
+    /// The first request since its last answer, and whether it has had the time to answer.
+    owes_since: Option<Nanos>,
+    is_doubtful: bool,
     /// By kind. The gap of the whole node has none.
     gaps: BTreeMap<Option<&'static str>, Gap>,
+}
+
+impl NodeAccount {
+    fn clear_doubt(&mut self) {
+        (self.owes_since, self.is_doubtful) = (None, false);
+    }
 }
 
 pub struct Account {
@@ -188,6 +200,7 @@ impl Account {
                     let asked = local.or_else(|| self.operations.get(client).cloned());
                     if let Some(((kind, command), node)) = asked.zip(self.index(node)) {
                         let (client, msg_id) = (*client, *msg_id);
+                        self.nodes[node].owes_since.get_or_insert(now);
                         self.in_flight.insert(
                             client,
                             Request { client, msg_id, node, kind, sent_at: now, command },
@@ -209,6 +222,12 @@ impl Account {
             self.turns = if self.turns < TURNS_MIN { 0 } else { TURNS_MIN };
         }
 
+        let hesitation = if self.is_virtual { HESITATION } else { REAL_HESITATION };
+        for node in self.nodes.iter_mut().filter(|it| it.has_started && it.owes_since.is_some()) {
+            node.is_doubtful |=
+                node.owes_since.max(node.disturbed_at) <= now.checked_sub(hesitation);
+        }
+
         match event {
             Event::Answered { client, msg_id, reply } => {
                 let Some(request) = self.take(*client, *msg_id) else { return };
@@ -227,8 +246,10 @@ impl Account {
                 let timeout = |it: &Request| {
                     if it.kind == LOCAL { self.timeout.min(SLOW_POLL) } else { self.timeout }
                 };
-                if let Some(request) = request.filter(|it| now - it.sent_at >= timeout(it)) {
-                    self.miss(now, request);
+                match request {
+                    Some(it) if now - it.sent_at >= timeout(&it) => self.miss(now, it),
+                    Some(it) if it.kind == LOCAL => self.nodes[it.node].clear_doubt(),
+                    _ => {}
                 }
             }
             Event::AnsweredLate { client, msg_id, reply } if error_of(reply) != Some(TIMEOUT) => {
@@ -244,6 +265,7 @@ impl Account {
                 let node = &mut self.nodes[at];
                 (node.gaps, node.has_started, node.disturbed_at) =
                     (BTreeMap::new(), false, Some(now));
+                node.clear_doubt();
             }
             _ => {}
         }
@@ -286,6 +308,7 @@ impl Account {
         node.gaps.retain(|it, _| it.is_some_and(|it| it != kind));
         node.served.extend(is_served.then_some(kind));
         node.has_started |= is_served;
+        node.clear_doubt();
     }
 
     /// A deposed primary may still answer what it received under a fault, so that does not count.
@@ -388,6 +411,11 @@ impl Account {
     fn gaps(&self) -> impl Iterator<Item = (usize, Option<&'static str>, &Gap)> {
         let nodes = self.nodes.iter().enumerate();
         nodes.flat_map(|(at, node)| node.gaps.iter().map(move |(key, gap)| (at, *key, gap)))
+    }
+
+    /// A node that is slow to answer. Only a local read can tell whether it waits for its peers.
+    pub fn doubtful(&self) -> Option<&NodeId> {
+        Some(&self.ids[self.nodes.iter().position(|it| it.is_doubtful)?])
     }
 
     /// A node that may hang now, and that a restart would cure.

@@ -87,7 +87,7 @@ fn a_drawn_kill_does_not_cure_a_hang() {
     let Some(scene) = shelf("kill") else { return };
     let verdict = run(
         &scene,
-        "--workload api --faults kill-all --fault-interval 8s --option victim=n1",
+        "--workload api --faults kill-all --fault-interval 1s --option victim=n1",
         "deadlock",
         VIOLATION,
     );

@@ -32,7 +32,7 @@ fn a_bug_that_needs_a_restart_does_not_hide_one_that_needs_none() {
     };
 
     build(&scene, "-DFIXED -DRESTART");
-    soak("restart.toml", VIOLATION);
+    soak("restart.toml --shrink 20m", VIOLATION);
     assert!(accept_as_suggested(&scene).contains("needs.faults = [\"any restart\"]"));
     let tested =
         &soak("restart.toml --known known.toml", VALID)["known_failures"][0]["experiments"];
