@@ -36,8 +36,8 @@ jobs:
         # On a changed build, a test needs other seeds. If the time runs out, it is undecided.
         run: whitewater run --regressions regressions --for 5m --system ./system.toml --binary bin/server
       - name: Compare the change with its base
-        # Without --allow-doubts, a failure that did not recur fails the job too.
-        run: exec whitewater soak --for 10m --system ./system.toml --binary bin/server --base ../base/bin/server --allow-doubts
+        # Without --allow-doubts, a failure that did not recur, or that no time was left for, fails the job too.
+        run: exec whitewater soak --for 10m --min-runs 10 --system ./system.toml --binary bin/server --base ../base/bin/server --allow-doubts
       - name: Show the summary
         if: ${{ !cancelled() }}
         run: test ! -f results/soaks/latest/summary.md || cat results/soaks/latest/summary.md >> "$GITHUB_STEP_SUMMARY"

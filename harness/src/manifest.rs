@@ -254,6 +254,14 @@ pub struct Internal {
 }
 
 impl Manifest {
+    pub fn has_images(&self) -> bool {
+        self.internal
+            .inputs
+            .iter()
+            .flat_map(|it| it.programs.keys())
+            .any(|it| it.starts_with("image "))
+    }
+
     /// The id of the node with this id or service name.
     pub fn node_named<'a>(&'a self, name: &'a str) -> &'a str {
         let is_named = |it: &&NodeId| {

@@ -254,6 +254,17 @@ func ShellLine(words ...string) string {
 // DescribeCalls tells the reader of a bug report how to make the calls.
 func DescribeCalls(text string) { recordCall(Fields{"about": text}) }
 
+// A Tool tells the script of a bug report how to read the output of each Call.Shell.
+type Tool struct {
+	About       string `json:"about"`
+	Facts       string `json:"facts"`
+	OK          string `json:"ok,omitempty"`
+	Unavailable string `json:"unavailable,omitempty"`
+}
+
+// Describe replaces DescribeCalls.
+func (t Tool) Describe() { recordCall(t) }
+
 // Begin records a call that is about to be sent.
 func (c Call) Begin(role Role) *Pending {
 	if role == Monitor {

@@ -52,7 +52,7 @@ enum Line {
     Call(ApiCall),
     Reply { id: u64, time: u64, result: String },
     Error { id: u64, time: u64, error: String },
-    About { about: String },
+    About { about: String, ok: Option<String>, facts: Option<String>, unavailable: Option<String> },
 }
 
 /// Some calls of a run.
@@ -61,6 +61,12 @@ enum Line {
 pub struct ApiCalls {
     /// How to make such calls.
     pub about: Option<String>,
+    /// A shell filter that reduces a recorded result, and the output of the call's command, to the same lines.
+    pub facts: Option<String>,
+    /// A regular expression for the output of a command that got a reply.
+    pub ok: Option<String>,
+    /// A regular expression for the results and outputs of calls that had no effect.
+    pub unavailable: Option<String>,
     /// In the order in which they were sent.
     pub calls: Vec<ApiCall>,
 }
@@ -97,8 +103,9 @@ impl ApiCalls {
             let (id, time, result) = match serde_json::from_slice(&line) {
                 Ok(Line::Reply { id, time, result }) => (id, time, Ok(result)),
                 Ok(Line::Error { id, time, error }) => (id, time, Err(error)),
-                Ok(Line::About { about }) => {
-                    all.about = Some(about);
+                Ok(Line::About { about, ok, facts, unavailable }) => {
+                    all.ok = ok;
+                    (all.about, all.facts, all.unavailable) = (Some(about), facts, unavailable);
                     continue;
                 }
                 Ok(Line::Call(mut call)) => {

@@ -24,9 +24,14 @@ impl Settings {
         resolve: &dyn Fn(PartialSettings) -> Result<Settings, Error>,
     ) -> String {
         let (all, mut keys) = (object(self), Vec::new());
+        let read_back = |text: &str| parse_toml(text, Path::new("")).and_then(resolve);
         loop {
             let text = with_keys(self, comments, &keys);
-            let Ok(read) = parse_toml(&text, Path::new("")).and_then(resolve) else { return text };
+            let Ok(read) = read_back(&text) else {
+                // A default of the reader may contradict a script, as too few clients do.
+                let whole = with_keys(self, comments, KEYS);
+                return if read_back(&whole).is_ok() { whole } else { text };
+            };
             let read = object(&read);
             // A key's default may depend on other keys, so add one differing key at a time and
             // resolve again.
@@ -239,6 +244,20 @@ mod tests {
             });
         assert_eq!(read.resolve().unwrap(), scenario, "{text}");
         assert_eq!(Settings::default().to_toml(&[]), "");
+    }
+
+    #[test]
+    fn a_script_keeps_its_clients_for_a_reader_with_fewer() {
+        let op =
+            serde_json::from_value(json!([{ "client": 2, "at": "1ms", "f": "read", "key": "k" }]))
+                .unwrap();
+        let scenario = Settings { op, ..Settings::default() };
+        let resolve = |it: PartialSettings| {
+            PartialSettings { clients: it.clients.or(Some(1)), ..it }.resolve()
+        };
+
+        let text = scenario.to_toml_for(&[], &resolve);
+        assert_eq!(parse_toml(&text, Path::new("")).and_then(resolve).unwrap(), scenario);
     }
 
     #[test]

@@ -124,6 +124,12 @@ pub struct ScriptedOp {
     pub position: Option<u64>,
 }
 
+/// The steps `[FUNCTION, KEY, VALUE]` of an operation's value, if it is a transaction.
+pub fn micro_operations(value: &Json) -> Option<&[Json]> {
+    let is_step = |it: &Json| it[0].is_string() && it.as_array().is_some_and(|it| it.len() == 3);
+    value.as_array().map(Vec::as_slice).filter(|all| !all.is_empty() && all.iter().all(is_step))
+}
+
 /// The file representation of a [`ScriptedOp`].
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

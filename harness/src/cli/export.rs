@@ -59,7 +59,7 @@ fn export(arguments: &Arguments) -> Result<(), String> {
     // usage error, not a failed write.
     let text = match arguments.format {
         Format::Lcov => export::lcov(&run)?,
-        Format::Issue => issue(&run, &manifest, arguments.budget)?,
+        Format::Issue => issue(&run, &manifest, arguments.budget, arguments.out.as_deref())?,
         Format::Perfetto | Format::Edn => String::new(),
         Format::Pack => return write_pack(&run, &manifest, arguments.out.as_deref()),
     };
@@ -137,7 +137,12 @@ fn write_pack(run: &RunDir, manifest: &Manifest, out: Option<&Path>) -> Result<(
 }
 
 /// The bug report of the run's first cause.
-fn issue(run: &RunDir, manifest: &Manifest, budget: Span) -> Result<String, String> {
+fn issue(
+    run: &RunDir,
+    manifest: &Manifest,
+    budget: Span,
+    out: Option<&Path>,
+) -> Result<String, String> {
     let verdict = verdict_of(run);
     let FirstCause { pattern, check } = first_cause(&verdict)
         .ok_or_else(|| format!("run {} violates nothing: there is no bug to report", run.id()))?;
@@ -145,7 +150,18 @@ fn issue(run: &RunDir, manifest: &Manifest, budget: Span) -> Result<String, Stri
     let trials = (!budget.0.is_zero()).then(|| trials(run, &pattern, budget)).transpose();
     let trials = trials.inspect_err(|why| output::print_note(&format!("nothing was run: {why}")));
     let scenario = update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
-    let page = issue.page(&trials.ok().flatten().unwrap_or_default(), &scenario);
+    let out = out.filter(|it| it.extension().is_some_and(|it| it == "md"));
+    let script =
+        out.map_or(Ok(None), |it| issue.script.write_beside(it)).map_err(|it| it.to_string())?;
+    match &script {
+        Some(path) => output::print_note(&format!("its script is {}", results::shown(path))),
+        None if issue.script.text.is_some() => output::print_note(
+            "--out NAME.md also writes the steps as a script, if NAME.sh is free",
+        ),
+        None => {}
+    }
+
+    let page = issue.page(&trials.ok().flatten().unwrap_or_default(), &scenario, script.as_deref());
 
     output::print_note(
         "read the report before you publish it: a secret under an inconspicuous name is not masked",

@@ -49,7 +49,12 @@ impl Coordinator {
     pub(super) fn note_silences(&self, out: &mut Vec<Action>) {
         let Some(silence) = &self.silence else { return };
         let (probes, late_probes) = (self.host_load.probes, self.host_load.late_probes);
-        let silences = Silences { all: silence.silences(), probes, late_probes };
+        let silences = Silences {
+            all: silence.silences(),
+            timeouts: silence.timeouts.clone(),
+            probes,
+            late_probes,
+        };
         if silences != Silences::default() {
             out.push(Action::Note(Note::Silences(silences)));
         }

@@ -93,6 +93,8 @@ struct Gap {
     kinds: BTreeSet<&'static str>,
     missed_at: Nanos,
     command: Option<Operation>,
+    /// Whether only other commands of its kind were answered since.
+    is_owed: bool,
     repeats: u32,
     vain_repeats: u32,
     repeat_at: Nanos,
@@ -137,6 +139,7 @@ pub struct Account {
 
     disturbance: Disturbance,
     disturbed_at: Option<Nanos>,
+    first_asked_at: Option<Nanos>,
     pub healed_at: Option<Nanos>,
     /// Whether the recovery has failed, after which nothing more is awaited.
     pub is_stuck: bool,
@@ -151,6 +154,8 @@ pub struct Account {
     repeats: u32,
     /// The overdue silences of whole nodes. No later answer makes up for one.
     hung: Vec<Silence>,
+    /// See [`crate::manifest::Silences::timeouts`].
+    pub timeouts: BTreeMap<String, u64>,
 }
 
 impl Account {
@@ -170,6 +175,7 @@ impl Account {
             missed: VecDeque::new(),
             disturbance: Disturbance::default(),
             disturbed_at: None,
+            first_asked_at: None,
             healed_at: None,
             is_stuck: false,
             has_waited: false,
@@ -178,6 +184,7 @@ impl Account {
             turns: 0,
             repeats: 0,
             hung: Vec::new(),
+            timeouts: BTreeMap::new(),
         })
     }
 
@@ -191,6 +198,7 @@ impl Account {
         for action in actions {
             match action {
                 Action::Invoke(Invoke { client, f, key, value, .. }) => {
+                    self.first_asked_at.get_or_insert(now);
                     let command = || Operation { f, key: key.clone(), value: value.clone() };
                     self.operations
                         .insert(*client, (operation_kind(f, value), self.is_api.then(command)));
@@ -305,7 +313,19 @@ impl Account {
     /// An error may be a refused connection, so only a served request shows that a node has started.
     fn answer(&mut self, at: usize, kind: &'static str, is_served: bool) {
         let node = &mut self.nodes[at];
-        node.gaps.retain(|it, _| it.is_some_and(|it| it != kind));
+        // A template may hang only with some arguments, so its missed command is still repeated.
+        let gap = node
+            .gaps
+            .remove(&Some(kind))
+            .filter(|it| it.repeats == 0 && (it.silence.is_some() || it.is_owed));
+        let command = gap.and_then(|it| it.command);
+        node.gaps.extend(
+            command
+                .is_some()
+                .then(|| (Some(kind), Gap { command, is_owed: true, ..Gap::default() })),
+        );
+        node.gaps.remove(&None);
+
         node.served.extend(is_served.then_some(kind));
         node.has_started |= is_served;
         node.clear_doubt();
@@ -370,6 +390,10 @@ impl Account {
             overdue_ns: None,
         });
         let has_settled = self.disturbed_at.is_none_or(|at| now - at >= AFTERMATH);
+        let is_calm = has_settled || self.disturbed_at < self.first_asked_at;
+        if key.is_some() && is_calm && is_expected {
+            *self.timeouts.entry(request.kind.to_owned()).or_default() += 1;
+        }
         if gap.misses >= MISSES_MIN && (has_settled || request.kind == LOCAL) {
             silence.proven_ns.get_or_insert(now);
         }

@@ -14,6 +14,7 @@ pub const CPU_STAT: &str = "cpu_ms";
 static TRACED_MS: AtomicU64 = AtomicU64::new(0);
 
 /// The CPU time of this process since the meter's start. A node counts once its run has ended.
+#[derive(Clone, Copy)]
 pub struct CpuMeter {
     before: Duration,
 }

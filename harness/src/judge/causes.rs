@@ -122,6 +122,19 @@ fn is_consequence(verdict: &RunVerdict, finding: &Finding, exits: &[Finding]) ->
         && !matches!(examined(verdict, finding), Examined::Partial { .. })
 }
 
+/// Whether a run has a finding with exactly this one's signature, on one of its keys. A smaller run
+/// may classify an anomaly that had no name.
+pub fn recurs(original: &Finding, verdict: &RunVerdict) -> bool {
+    let is_unnamed = original.signature.recurrence() != original.signature;
+    every_finding(verdict).iter().any(|it| {
+        let has_signature =
+            it.signature == original.signature || it.aliases.contains(&original.signature);
+        let has_key =
+            original.keys.is_empty() || it.keys.is_empty() || !it.keys.is_disjoint(&original.keys);
+        has_key && (has_signature || is_unnamed && it.check.name == original.check.name)
+    })
+}
+
 impl Signature {
     /// The first finding that this pattern describes.
     pub fn find(&self, verdict: &RunVerdict) -> Option<Finding> {
@@ -159,6 +172,24 @@ mod tests {
             RunVerdict::new("x", expected.into_iter().rev().map(check).collect(), Vec::new());
         let order = Vec::from_iter(causes(&verdict).iter().map(|it| it.signature.to_string()));
         assert_eq!(order, expected.map(|(signature, _)| signature));
+    }
+
+    #[test]
+    fn another_refinement_or_key_is_no_recurrence() {
+        let finding = |signature: &str, key: &str| Finding {
+            keys: [key.to_owned()].into(),
+            ..Finding::new("stream", signature.into(), "", Json::Null)
+        };
+        let original = finding("stream: duplicate", "1");
+        let others = [
+            original.clone(),
+            finding("stream: duplicate (no copy)", "1"),
+            finding("stream: duplicate", "2"),
+        ];
+
+        let verdicts =
+            others.map(|it| RunVerdict::new("x", vec![it.into_check(Examined::Whole)], vec![]));
+        assert_eq!(verdicts.map(|it| recurs(&original, &it)), [true, false, false]);
     }
 
     #[test]

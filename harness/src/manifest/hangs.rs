@@ -8,6 +8,8 @@ use tracer::hang::{Frame, Obstacle};
 #[serde(default)]
 pub struct Silences {
     pub all: Vec<Silence>,
+    /// By kind: the requests that timed out long after any fault, even if later ones were answered.
+    pub timeouts: std::collections::BTreeMap<String, u64>,
     /// The probes of the host from the last heal to the end of the run.
     pub probes: u64,
     pub late_probes: u64,
@@ -54,6 +56,19 @@ impl std::fmt::Display for Silence {
 impl super::Manifest {
     pub fn silences(&self) -> impl Iterator<Item = &Silence> {
         self.internal.silences.iter().flat_map(|it| &it.all)
+    }
+
+    /// The caveat for timeouts that no finding mentions.
+    pub fn passing_timeouts(&self) -> Option<String> {
+        let timeouts = &self.internal.silences.as_ref().filter(|it| it.all.is_empty())?.timeouts;
+        let all =
+            Vec::from_iter(timeouts.iter().map(|(kind, count)| format!("{count} of `{kind}`")));
+        (!all.is_empty()).then(|| {
+            format!(
+                "no fault explains some timeouts, although later requests were answered: {}",
+                all.join(", ")
+            )
+        })
     }
 
     /// Whether a node fell silent for good before this time, so that nothing later can excuse it.

@@ -33,6 +33,8 @@ pub struct EarlyStop<'a> {
     interrupt: Option<mpsc::Sender<()>>,
     run: Option<RunDir>,
     next_check: Instant,
+    /// The phase at the last check. Each later one adds evidence, and may be long.
+    phase: &'static str,
     /// Whether the records have shown the failure.
     pub has_found: bool,
 }
@@ -44,13 +46,14 @@ impl<'a> EarlyStop<'a> {
         should_stop: &'a dyn Fn() -> bool,
         interrupt: mpsc::Sender<()>,
     ) -> Self {
-        let next_check = Instant::now() + Duration::from_secs(1);
+        let next_check = Instant::now();
         EarlyStop {
             failure,
             should_stop,
             interrupt: Some(interrupt),
             run: None,
             next_check,
+            phase: "running",
             has_found: false,
         }
     }
@@ -65,11 +68,13 @@ impl Watcher for EarlyStop<'_> {
         self.run = Some(run.clone());
     }
 
-    fn show(&mut self, _: Duration, _: &Snapshot) {
+    fn show(&mut self, _: Duration, snapshot: &Snapshot) {
         let began = Instant::now();
         if let (Some(failure), Some(run), Some(_)) = (self.failure, &self.run, &self.interrupt)
-            && began >= self.next_check
+            && !["starting", "preparing", "stopping"].contains(&snapshot.phase)
+            && (began >= self.next_check || snapshot.phase != self.phase)
         {
+            self.phase = snapshot.phase;
             let options = judge::Options { limits: Some(BUDGET), ..judge::Options::default() };
             let verdict = judge::run_dir(run, options);
             self.has_found = verdict.is_ok_and(|it| failure.find(&it).is_some());

@@ -14,7 +14,7 @@ use super::early_stop::{EarlyStop, Question};
 use crate::coordinator::Snapshot;
 use crate::driver::{Watcher, storage};
 use crate::host::{doctor, panics};
-use crate::judge::causes::{causes, findings};
+use crate::judge::causes::{causes, findings, recurs};
 use crate::judge::finding::Finding;
 use crate::judge::signature::Signature;
 use crate::run::{Finished, Prepared, Repeated, RunResult, UsageError};
@@ -43,6 +43,8 @@ pub struct Launcher<'a> {
     pub optional_sites: bool,
     /// Decides for [`Launcher::violates`], in place of the signature.
     pub filter: Option<&'a dyn Filter>,
+    /// The finding that is being shrunk. [`Launcher::violates`] accepts no other bug with a similar signature.
+    pub original: Option<&'a Finding>,
 }
 
 /// Narrows a search to some of the findings with its signature.
@@ -74,6 +76,7 @@ impl<'a> Launcher<'a> {
             question: None,
             optional_sites: false,
             filter: None,
+            original: None,
         }
     }
 
@@ -129,7 +132,10 @@ impl<'a> Launcher<'a> {
         let finished = Launcher { question: Some(question), ..*self }.run(scenario)?;
         let _ = std::fs::remove_dir_all(finished.run_dir.path());
         match &finished.result {
-            RunResult::Judged(verdict) => shows_failure(verdict, question.failure),
+            RunResult::Judged(verdict) => {
+                let is_same = self.original.is_none_or(|it| recurs(it, verdict));
+                shows_failure(verdict, question.failure).map(|shows| shows && is_same)
+            }
             RunResult::NeverServed(_) | RunResult::Unsupported(_) => None,
         }
     }

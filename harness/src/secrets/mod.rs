@@ -98,6 +98,16 @@ impl Secrets {
         (!shown.is_empty()).then(|| shown.join(", ") + more)
     }
 
+    /// The names and the mask of each value, the longest first.
+    pub fn by_value(&self) -> Vec<(Vec<&str>, Mask)> {
+        let mut all = Vec::from_iter(&self.0);
+        all.sort_by_key(|it| (std::cmp::Reverse(it.value.len()), &it.value));
+        let groups = all.chunk_by(|one, next| one.value == next.value);
+        groups
+            .map(|all| (all.iter().map(|it| &*it.name).collect(), Mask::new(all.iter().copied())))
+            .collect()
+    }
+
     pub fn mask(&self) -> Mask {
         Mask::new(self.0.iter().chain(&*INHERITED))
     }

@@ -27,8 +27,8 @@ const SYSTEM: &str = "name = 'shelf'
     commands = ['PUT /kv/<a|b> <1..9>', 'PUT /tag/t <1..9>']
     state = ['GET /local/<a|b|t>']";
 const RUN: &str = "run --system shelf.toml --mode lockstep --seed 1 --rate 30 --min-ok 10 --out out --format json";
-const API: &str = "--workload api --faults none --time-limit 3s";
-const REGISTER: &str = "--workload read-write --faults none --time-limit 6s";
+pub const API: &str = "--workload api --faults none --time-limit 3s";
+pub const REGISTER: &str = "--workload read-write --faults none --time-limit 6s";
 const RESTART: &str = "restart.toml --workload api --time-limit 3s";
 
 fn scene(name: &str, build: &str) -> Option<Scene> {
@@ -46,11 +46,11 @@ fn scene(name: &str, build: &str) -> Option<Scene> {
     Some(scene)
 }
 
-fn shelf(name: &str) -> Option<Scene> {
+pub fn shelf(name: &str) -> Option<Scene> {
     scene(name, "cc -g -O1 -w -pthread -o shelf shelf.c")
 }
 
-fn run(scene: &Scene, flags: &str, flaw: &str, code: u8) -> Json {
+pub fn run(scene: &Scene, flags: &str, flaw: &str, code: u8) -> Json {
     scene.whitewater(&format!("{RUN} {flags} --option trait={flaw}")).expect(code).json()
 }
 
@@ -108,6 +108,10 @@ fn one_unanswered_kind_is_undecided_unless_it_blocks_by_design() {
     let verdict = run(&scene, &flags, "deadlock-of-tags", UNKNOWN);
     assert_says(&verdict, "liveness", "`PUT-tag-t`");
     assert_says(&verdict, "liveness", "lock_again");
+
+    // Other values of the template are answered.
+    let longer = flags.replace("3s", "12s");
+    assert_says(&run(&scene, &longer, "ignores-sevens", UNKNOWN), "liveness", "`PUT-tag-t`");
 
     scene.file("shelf.toml", SYSTEM.replace("durable =", "blocking = ['PUT-tag-t'], durable ="));
     run(&scene, &flags, "deadlock-of-tags", VALID);

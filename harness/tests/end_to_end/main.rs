@@ -3,6 +3,7 @@
 
 #[path = "../support/scene.rs"]
 mod scene;
+mod scripts;
 #[path = "../support/mod.rs"]
 mod support;
 

@@ -9,6 +9,7 @@ use super::Step;
 use crate::calls::ApiCalls;
 use crate::entry_ops::{number, operation_label, text};
 use crate::evidence::{Evidence, FindingRecord, line_times};
+use crate::script::micro_operations;
 use crate::time_scan::{self, ALWAYS};
 use crate::{Check, RunDir};
 
@@ -60,6 +61,11 @@ impl Op {
     /// Whether it only observes its object.
     pub fn is_read(&self) -> bool {
         Op::READS.contains(&text(&self.invoked, "f"))
+            || self.steps().is_some_and(|all| all.iter().all(|it| it[0] == "r"))
+    }
+
+    fn steps(&self) -> Option<&[Json]> {
+        micro_operations(&self.invoked["value"])
     }
 
     /// Its result, or why it has none.
@@ -197,7 +203,7 @@ impl Subject {
     }
 
     /// Whether an operation requests the finding's revision, or a write returns it.
-    fn has_revision(&self, op: &Op) -> bool {
+    pub fn has_revision(&self, op: &Op) -> bool {
         let is_it = |it: &Json| self.revision.is_some_and(|revision| *it == revision);
         is_it(&op.invoked["value"]["revision"])
             || !op.is_read() && is_it(&op.completed["value"]["revision"])
@@ -206,6 +212,15 @@ impl Subject {
     /// Whether an operation concerns an object of the finding. One that names no key, such as a
     /// compaction, concerns all objects.
     pub fn is_touched_by(&self, op: &Op) -> bool {
+        if let Some(steps) = op.steps() {
+            // A finding that names none of its keys is about all that its transactions have.
+            let cited = self.cited.iter().filter_map(Op::steps).flatten().map(|it| &it[1]);
+            let are_named = cited.clone().any(|it| self.has_key(it));
+            let is_object =
+                |key: &Json| self.has_key(key) || !are_named && cited.clone().any(|it| it == key);
+            return steps.iter().any(|it| is_object(&it[1]));
+        }
+
         let is_repeated = |it: &Op| it.invoked["key"].is_null() && it.request() == op.request();
         has_field(&op.invoked, "key", &|key| self.has_key(key))
             || !has_field(&op.invoked, "key", &|key| !key.is_null()) && !self.cited.is_empty()

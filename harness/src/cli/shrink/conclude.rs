@@ -49,6 +49,7 @@ pub fn conclude(shrunk: &Shrunk, met: &BTreeSet<Signature>, format: Format) -> u
                 "known_entry": own, "other_entries": others,
                 "real_time": shrunk.trials.real_time.as_ref().and_then(|it| it.as_ref().ok()),
                 "issue": confirmation.issue.as_ref().map(|_| issue::beside(path)),
+                "script": shrunk.script,
                 "account": Vec::from_iter(steps.iter().map(ToString::to_string)),
             }));
         }
@@ -129,6 +130,7 @@ fn describe(page: &mut Page, shrunk: &Shrunk, size: &str, how_often: &str) {
     if confirmation.issue.is_some() {
         page.item(0, (BOLD, "issue"), TEXT_AT, &shown(issue::beside(path)));
     }
+    shrunk.script.iter().for_each(|it| page.item(0, (BOLD, "script"), TEXT_AT, &shown(it)));
     let path = shown(path);
     page.item(0, (BOLD, "scenario"), TEXT_AT, &path);
 

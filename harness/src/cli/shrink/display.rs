@@ -11,6 +11,7 @@ use super::super::output;
 use super::super::text::{self, shortened};
 
 use crate::search::shrink::Progress;
+use crate::search::shrink::job::Stopwatch;
 use crate::words::plural;
 
 /// The interval between progress lines without a terminal.
@@ -22,7 +23,7 @@ const TICK: Duration = Duration::from_millis(200);
 /// Shows progress until it is dropped.
 pub struct Display {
     bar: Option<ProgressBar>,
-    began: Instant,
+    began: Stopwatch,
     budget: Duration,
     last: Mutex<Option<Instant>>,
     /// The width of the spinner and the check's name.
@@ -30,7 +31,7 @@ pub struct Display {
 }
 
 impl Display {
-    pub fn new(check: &str, began: Instant, budget: Duration) -> Display {
+    pub fn new(check: &str, began: Stopwatch, budget: Duration) -> Display {
         let bar = std::io::stderr().is_terminal().then(|| {
             let bar = ProgressBar::with_draw_target(None, ProgressDrawTarget::stderr());
             let style = ProgressStyle::with_template("{spinner} {prefix}: {msg}");

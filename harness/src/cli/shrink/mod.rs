@@ -22,7 +22,7 @@ use crate::judge::signature::Signature;
 use crate::search::frontend::{Frontend as _, usage};
 use crate::search::launcher::Launcher;
 use crate::search::replay::{extracted, filled_in, locate, restore_host};
-use crate::search::shrink::job::{Job, RecordedRun, target};
+use crate::search::shrink::job::{Job, RecordedRun, Stopwatch, target};
 use crate::search::shrink::minimize;
 use crate::search::shrink::outcome::Unsaved;
 use crate::words::shown;
@@ -47,6 +47,9 @@ pub struct Arguments {
     /// runs].
     #[arg(long)]
     budget: Option<Span>,
+    /// For soaks: count --budget in CPU time, and end within this time.
+    #[arg(long, hide = true, requires = "budget")]
+    within: Option<Span>,
     /// Parallel runs [default: the number of CPUs; in real time, based on measured load].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     jobs: Option<u32>,
@@ -129,7 +132,10 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         },
         out: &out,
         mark: arguments.mark,
-        began: Instant::now(),
+        began: match arguments.budget.zip(arguments.within) {
+            Some((budget, within)) => Stopwatch::of_cpu(budget.0, within.0),
+            None => Stopwatch::since(Instant::now()),
+        },
         budget: arguments.budget.map(|budget| budget.0),
         is_interrupted: &|| stop.load(Ordering::Relaxed) || storage_problem.get().is_some(),
     };

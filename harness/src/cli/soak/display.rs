@@ -192,7 +192,11 @@ fn result(summary: &Summary, folder: &Path) -> Page {
     }
     let warnings = warnings(summary);
     warnings.iter().for_each(|it| page.item(0, (YELLOW, "warning"), TEXT_AT, it));
-    summary.known_failures.iter().for_each(|entry| known(&mut page, entry));
+    summary
+        .known_failures
+        .iter()
+        .filter(|_| summary.runs > 0)
+        .for_each(|entry| known(&mut page, entry));
     for clause in summary.unexamined.clauses() {
         page.item(0, (YELLOW, "untested"), TEXT_AT, &clause);
     }

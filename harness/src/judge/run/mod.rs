@@ -289,6 +289,7 @@ impl RunJudge<'_> {
         caveats.extend(manifest.caveats.clone());
         caveats.extend(exits::notes(manifest));
         caveats.extend(exits::slow_shutdowns(faults));
+        caveats.extend(manifest.passing_timeouts());
         caveats.extend(run_checks::unclear_outputs(manifest, false));
         caveats.extend(manifest.internal.commands.iter().flat_map(|it| it.notes.clone()));
         stacks::explain(manifest, &mut checks);

@@ -17,7 +17,7 @@ use super::series::{Measured, Series};
 use crate::search::frontend::Silent;
 use crate::search::issue;
 use crate::search::launcher::Launcher;
-use crate::search::shrink::job::{Job, RecordedRun, Target};
+use crate::search::shrink::job::{Job, RecordedRun, Stopwatch, Target};
 use crate::search::shrink::outcome::{Confirmation, Shrunk, size};
 use crate::secrets::seen;
 use crate::triage::attribution::{Attribution, Focus, Open, Rates, Score, Standing, Trials};
@@ -199,7 +199,7 @@ impl Inquiry<'_> {
             },
             out: self.out,
             mark: None,
-            began,
+            began: Stopwatch::since(began),
             budget: Some(self.shrinking),
             is_interrupted: &is_over,
         };
@@ -222,7 +222,7 @@ impl Inquiry<'_> {
         let series = Series {
             builds: Builds { candidate: job.launcher, ..self.builds },
             workers: self.workers,
-            until: job.began + self.budget,
+            until: job.began.deadline(self.budget),
             symptom: self.symptom,
             compared: &reduction.smallest,
             scenario,
@@ -267,6 +267,7 @@ impl Inquiry<'_> {
         // The rate is that of the trials' scenario, whose steps are tied to roles.
         let other_seeds = Some(example.map(|_| conclusion.rates.candidate).unwrap_or_default());
         let shrunk = Shrunk {
+            script: None,
             path: self.out.to_owned(),
             scenario: shown.scenario.clone(),
             check: self.symptom.signature.clone(),

@@ -1,9 +1,10 @@
 //! The bug report of a failing run: one page of Markdown for a reader who does not know whitewater.
 //!
-//! [`setup`] and [`steps`] say how to reproduce the failure with the product alone, and [`trials`]
-//! measures how readily it occurs. All text from the run goes through [`crate::words::markdown`].
+//! [`setup`] and [`steps`] say how to reproduce the failure with the product alone, [`script`] does so,
+//! and [`trials`] measures how readily it occurs. All text from the run goes through [`crate::words::markdown`].
 
 pub mod damage;
+mod script;
 mod setup;
 mod shell;
 mod steps;
@@ -22,12 +23,14 @@ use results::{Check, RunDir, RunVerdict, Settings};
 
 use crate::driver::container::NODE_FOLDER;
 use crate::judge::KNOWN_BUGS;
-use crate::judge::causes::causes;
+use crate::judge::causes::{causes, findings};
+use crate::judge::finding::Finding;
 use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
 use crate::secrets::Secrets;
 use crate::words::markdown::{block, code, escaped};
 use crate::words::truncate;
+use script::{Case, Script};
 use trials::Trials;
 
 /// The page's name in a run that a soak keeps.
@@ -54,7 +57,10 @@ pub fn beside(scenario: &Path) -> PathBuf {
 /// The part of the page that describes one run.
 #[derive(Debug)]
 pub struct Issue {
+    /// The title, and what follows the introduction.
+    head: String,
     text: String,
+    pub script: Script,
     /// The faults before the first symptom, if they are few.
     pub trigger: Option<String>,
     repeats_with: Option<String>,
@@ -87,14 +93,14 @@ impl Issue {
             truncate(&damage::headline(&check.name, reason), TITLE_CHARS)
         );
 
-        let mut text = format!(
+        let mut head = format!(
             "# {}\n\nThe fault-injection tool whitewater found this. The steps below do not need it.\n",
             escaped(&title)
         );
         if check.outside_model {
-            text += "\nThe steps include faults that the product is not said to tolerate.\n";
+            head += "\nThe steps include faults that the product is not said to tolerate.\n";
         }
-        text += &setup::section(run, &manifest);
+        let mut text = setup::section(run, &manifest);
 
         // If only traces or logs show the violation, the steps go on to what clients saw of it.
         let mut seen = causes(verdict)
@@ -106,6 +112,7 @@ impl Issue {
         };
         let seen = seen.find(later).unwrap_or_else(|| subject.clone());
         text += &steps::section(run, &manifest, &seen, &check.reason);
+        text += &setup::attachments(run, &manifest, &text);
 
         text += "\n## What happened\n\n";
         let expected = damage::of(&check.name, &check.reason).expected;
@@ -155,14 +162,49 @@ impl Issue {
             }
         }
 
+        let finding = findings(verdict).into_iter().find(|it| it.check.reason == *reason);
+        let finding = finding
+            .unwrap_or_else(|| Finding::new(&check.name, check.name.as_str().into(), reason, ()));
+        let secrets = Secrets::of_run(run);
+        let case = Case {
+            run,
+            manifest: &manifest,
+            finding: &finding,
+            subject: &seen,
+            title: &title,
+            expected,
+            secrets: &secrets,
+        };
+        let script = Script::of(
+            &case,
+            &steps::gather(run, &manifest, &seen, reason, script::OPERATIONS_MAX),
+        );
+        if !script.obstacles.is_empty() {
+            let all = Vec::from_iter(script.obstacles.iter().map(|it| escaped(it))).join("; ");
+            let _ =
+                writeln!(head, "\n**Some steps cannot be done by hand, or by a script:** {all}.");
+        }
+
         // The tracer mounts each node's working directory there.
         let text = text.replace(NODE_FOLDER, ".");
-        let (repeats_with, secrets) = (manifest.internal.repeats_with, Secrets::of_run(run));
-        Ok(Issue { text, trigger, repeats_with, secrets })
+        Ok(Issue {
+            head,
+            text,
+            script,
+            trigger,
+            repeats_with: manifest.internal.repeats_with,
+            secrets,
+        })
     }
 
-    /// The whole page. It embeds `scenario`, which repeats the run.
-    pub fn page(&self, trials: &Trials, scenario: &Settings) -> String {
+    /// The whole page. It embeds `scenario`, which repeats the run, and names the file of its script.
+    pub fn page(&self, trials: &Trials, scenario: &Settings, script: Option<&Path>) -> String {
+        let script = script.and_then(Path::file_name).map(|it| {
+            format!(
+                "\nThe script {} starts the servers, and takes these steps.\n",
+                code(&it.to_string_lossy())
+            )
+        });
         let toml = scenario.to_toml_for(&[], &crate::run::resolve);
         let terms =
             self.repeats_with.as_ref().map(|it| format!(" It repeats exactly {}.", escaped(it)));
@@ -176,8 +218,10 @@ impl Issue {
         });
 
         let page = format!(
-            "{}\n## How often\n\n{}\n\nWith whitewater {}, save the scenario below as `bug.toml`, and run {}.{beside}{}{}\n\n\
+            "{}{}{}\n## How often\n\n{}\n\nWith whitewater {}, save the scenario below as `bug.toml`, and run {}.{beside}{}{}\n\n\
              <details><summary>bug.toml</summary>\n\n{}\n</details>\n",
+            self.head,
+            script.unwrap_or_default(),
             self.text,
             trials.sentences(),
             crate::host::release::name(),
@@ -220,9 +264,11 @@ pub fn keep(run: &RunDir, verdict: &RunVerdict) -> Result<(), results::Error> {
 
     // `issue.md` is written last, because it stands for any cause without a page of its own.
     for (at, cause) in causes(verdict).iter().enumerate().rev() {
-        let page = Issue::of(run, verdict, &cause.check)?.page(&Trials::default(), &scenario);
         let name = if at == 0 { FILE_NAME.to_owned() } else { file_name_of(&cause.signature) };
-        results::write_atomically(&run.path().join(name), page.as_bytes())?;
+        let (issue, path) = (Issue::of(run, verdict, &cause.check)?, run.path().join(name));
+        let page =
+            issue.page(&Trials::default(), &scenario, issue.script.write_beside(&path)?.as_deref());
+        results::write_atomically(&path, page.as_bytes())?;
     }
     Ok(())
 }

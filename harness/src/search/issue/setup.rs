@@ -8,9 +8,9 @@ use results::marks::RunTimes;
 
 use super::list;
 use crate::host::shell::quoted;
-use crate::manifest::{Manifest, Start};
+use crate::manifest::{Bundle, Manifest, Start};
 use crate::system::without_version;
-use crate::words::markdown::{block, escaped};
+use crate::words::markdown::{block, code, escaped};
 use crate::words::{plural, truncate};
 
 const FILE_CHARS: usize = 4_000;
@@ -96,6 +96,14 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest) -> String {
     for damage in crate::judge::damaged_side_files(run) {
         let _ = writeln!(text, "\n**This report may be incomplete:** {}.", escaped(&damage));
     }
+    let build = super::shell::Client::of(run, manifest)
+        .and_then(|it| it.get(&["build"])?.clone().try_into().ok());
+    list(
+        &mut text,
+        "This command prepares their files",
+        build.into_iter().map(|it: Vec<String>| crate::host::shell::pipeline(&it, "")),
+    );
+
     let Some((first, others)) = starts.split_first() else {
         return text
             + if is_damaged { "" } else { "\nThis run did not record their command lines.\n" };
@@ -127,6 +135,49 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest) -> String {
         options,
     );
     text
+}
+
+/// A file that the system file refers to.
+pub struct UserFile {
+    /// Relative to its bundle.
+    pub path: String,
+    pub original: String,
+    /// `None` if the run has no copy.
+    pub text: Option<String>,
+}
+
+/// The files that a text names, directly or through other files.
+pub fn user_files(run: &RunDir, manifest: &Manifest, text: &str) -> Vec<UserFile> {
+    let mut rest = Vec::new();
+    for (at, bundle) in manifest.internal.inputs.iter().flat_map(|it| it.bundles.iter().enumerate())
+    {
+        let copies = run.path().join(Bundle::directory(at));
+        rest.extend(bundle.files.iter().skip(1).map(|it| UserFile {
+            path: it.path.clone(),
+            original: Path::new(&bundle.root).join(&it.path).display().to_string(),
+            text: std::fs::read_to_string(copies.join(&it.path)).ok(),
+        }));
+    }
+
+    let names = |text: &str, file: &UserFile| {
+        file.path.rsplit('/').next().is_some_and(|it| text.contains(it))
+    };
+    let (mut named, mut next) = (Vec::from_iter(rest.extract_if(.., |it| names(text, it))), 0);
+    while let Some(file) = named.get(next) {
+        let text = file.text.clone().unwrap_or_default();
+        named.extend(rest.extract_if(.., |it| names(&text, it)));
+        next += 1;
+    }
+    named
+}
+
+/// The user's scripts and files that a page names.
+pub(super) fn attachments(run: &RunDir, manifest: &Manifest, page: &str) -> String {
+    let shown = |UserFile { path, text, .. }| match text.filter(|it| it.len() <= FILE_CHARS) {
+        Some(text) => format!("\n{} contains:\n\n{}", code(&path), block("text", &[text])),
+        None => format!("\nThe steps need {}, which this page lacks.\n", code(&path)),
+    };
+    user_files(run, manifest, page).into_iter().map(shown).collect()
 }
 
 #[cfg(test)]

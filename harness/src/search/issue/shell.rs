@@ -12,12 +12,20 @@ use crate::programs::request_loop::fill;
 use crate::system::Exchange;
 use crate::system::api::{FENCE, Tool};
 
+/// Stands for the node that a script selects. Its properties are then `{{NAME}}`.
+pub(super) const ANY_NODE: &str = "{{node}}";
+pub(super) const NODE_VARIABLES: [&str; 4] = ["node", "number", "host", "ip"];
+
 /// A run's system file, and the addresses of its nodes.
 pub(super) struct Client {
     table: toml::Value,
     starts: Vec<Start>,
     /// By node: its service, or else its id.
     hosts: BTreeMap<String, String>,
+    /// Of the system file, relative to its bundle.
+    directory: String,
+    /// By placeholder.
+    options: BTreeMap<String, String>,
 }
 
 impl Client {
@@ -30,18 +38,62 @@ impl Client {
             .join(&bundle.files.first()?.path);
         // A Compose project has these tables in the file beside it.
         let parse = |path| std::fs::read_to_string(path).ok()?.parse().ok();
-        let system =
+        let system: toml::Table =
             parse(copy.clone()).or_else(|| parse(copy.with_file_name("whitewater.toml")))?;
 
+        let declared = system.get("options").and_then(toml::Value::as_table).into_iter().flatten();
+        let options = declared.map(|(name, option)| {
+            let given = manifest
+                .scenario
+                .options
+                .get(name)
+                .filter(|it| *it != crate::system::options::DEFAULT);
+            let value = given.cloned().unwrap_or_else(|| json!(option.get("default")));
+            (
+                format!("{{options.{name}}}"),
+                value.as_str().map_or_else(|| value.to_string(), str::to_owned),
+            )
+        });
+
         Some(Client {
+            options: options.collect(),
             table: toml::Value::Table(system),
             starts: Start::all(run).unwrap_or_default(),
+            directory: bundle.files[0]
+                .path
+                .rsplit_once('/')
+                .map_or(".".into(), |(it, _)| format!("./{it}")),
             hosts: manifest.nodes.iter().map(|it| (it.to_string(), manifest.label(it))).collect(),
         })
     }
 
-    fn address(&self, node: &str) -> Option<&str> {
-        Some(&self.starts.iter().find(|it| it.node.as_str() == node)?.address)
+    pub(super) fn get(&self, path: &[&str]) -> Option<&toml::Value> {
+        path.iter().try_fold(&self.table, |table, key| table.get(*key))
+    }
+
+    /// A node's IP address and port.
+    fn address(&self, node: &str) -> Option<(&str, &str)> {
+        let start = self.starts.iter().find(|it| [it.node.as_str(), ANY_NODE].contains(&node))?;
+        let (ip, port) = start.address.rsplit_once(':')?;
+        Some((if node == ANY_NODE { "{{ip}}" } else { ip }, port))
+    }
+
+    fn host(&self, node: &str) -> &str {
+        self.hosts.get(node).map_or("{{host}}", String::as_str)
+    }
+
+    fn filled(&self, text: &str, node: &str) -> String {
+        let (ip, port) = self.address(node).unwrap_or_default();
+        let text =
+            self.options.iter().fold(text.to_owned(), |text, (name, it)| text.replace(name, it));
+        text.replace("{node}", self.host(node))
+            .replace("{number}", node.strip_prefix('n').unwrap_or("{{number}}"))
+            .replace("{ip}", ip)
+            .replace("{id}", node)
+            .replace("{ports.client}", port)
+            .replace("{data_dir}", "data")
+            .replace("{node_dir}", ".")
+            .replace("{system_dir}", &self.directory)
     }
 
     /// The command that writes a fence.
@@ -54,17 +106,10 @@ impl Client {
     pub(super) fn api_line(&self, command: &str, node: &str) -> Option<String> {
         let table = self.table.get("api")?.get("send").cloned();
         let tool: Tool = table.map_or(Some(Tool::default()), |it| it.try_into().ok())?;
-        let (ip, port) = self.address(node)?.rsplit_once(':')?;
-        let host = self.hosts.get(node)?;
-        let filled = |it: &str| {
-            it.replace("{node}", host)
-                .replace("{number}", node.trim_start_matches('n'))
-                .replace("{id}", node)
-                .replace("{ip}", ip)
-                .replace("{system_dir}", ".")
-        };
+        let (ip, port) = self.address(node)?;
+        let filled = |it: &str| self.filled(it, node);
+        let command = command.replace("{node}", self.host(node));
 
-        let command = command.replace("{node}", host);
         if let Some(request) = tool.request(&command) {
             let port = request.port.map_or(port.to_owned(), |it| it.to_string());
             return Some(shell::curl(
@@ -81,22 +126,32 @@ impl Client {
     }
 
     /// `None` if a program of its own served the operation.
-    pub(super) fn shell_line(&self, op: &Op) -> Option<String> {
+    pub(super) fn shell_line(&self, op: &Op, node: &str) -> Option<String> {
         let (kind, value) = (op.invoked["f"].as_str()?, &op.invoked["value"]);
-        let node = op.completed.get("node").unwrap_or(&op.invoked["node"]).as_str()?;
         let request =
             json!({ "key": op.invoked["key"], "value": value, "from": value[0], "to": value[1] });
+        self.line_of(kind, &request, node)
+    }
 
-        let client = self.table.get("client")?;
-        let Some(http) = client.get("http") else {
-            return command(client.get("command")?.get(kind)?, node, &request);
+    pub(super) fn line_of(&self, kind: &str, request: &Json, node: &str) -> Option<String> {
+        let Some(exchange) = self.get(&["client", "http", kind]) else {
+            return command(
+                self.get(&["client", "command", kind])?,
+                &|it| self.filled(it, node),
+                request,
+            );
         };
-        Some(curl(&http.get(kind)?.clone().try_into().ok()?, self.address(node)?, &request))
+        let (ip, port) = self.address(node)?;
+        Some(curl(&exchange.clone().try_into().ok()?, &format!("{ip}:{port}"), request))
     }
 }
 
-fn command(command: &toml::Value, node: &str, request: &Json) -> Option<String> {
-    let filled = |it: &str| fill(&it.replace("{node}", node).replace("{system_dir}", "."), request);
+fn command(
+    command: &toml::Value,
+    placed: &dyn Fn(&str) -> String,
+    request: &Json,
+) -> Option<String> {
+    let filled = |it: &str| fill(&placed(it), request);
     let words = command.get("run")?.as_array()?.iter().filter_map(toml::Value::as_str);
     let input = command.get("stdin").and_then(toml::Value::as_str).unwrap_or_default();
     Some(shell::pipeline(&Vec::from_iter(words.map(filled)), &filled(input)))
@@ -124,7 +179,7 @@ mod tests {
 
         let lines = table("run = ['cli', '-h', '{node}']\nstdin = 'SET {key} {value}'");
         assert_eq!(
-            command(&lines, "n2", &request).unwrap(),
+            command(&lines, &|it| it.replace("{node}", "n2"), &request).unwrap(),
             r"printf '%s' 'SET k'\''; id 7' | cli -h n2"
         );
     }

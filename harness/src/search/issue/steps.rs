@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use protocol::NodeId;
 use results::calls::{ApiCall, ApiCalls};
 use results::fault_group::Group;
 use results::fault_log::{Cause, FaultParams, MatchedEvent};
@@ -31,26 +32,60 @@ pub const OF_ALL_NODES: &str = " of all nodes";
 const THEN: &str = ", then ";
 
 /// A numbered step, and the lines below it, in Markdown.
-struct Step {
-    time: u64,
-    text: String,
+pub struct Step {
+    pub time: u64,
+    pub text: String,
     below: Vec<String>,
+    pub act: Act,
+}
+
+/// What a script does for a step.
+pub enum Act {
+    Nothing,
+    /// The command line that prepares the store.
+    Setup(String),
+    Call(ApiCall),
+    /// An operation of the workload `api`.
+    Command(Op),
+    Operation(Op),
+    Read {
+        field: DifferingField,
+        side: usize,
+    },
+    Fault(FaultEvent),
+    Stop(NodeId),
+    Start {
+        node: NodeId,
+        incarnation: u32,
+        is_wiped: bool,
+    },
 }
 
 impl Step {
-    fn new(time: u64, text: String) -> Step {
-        Step { time, text, below: Vec::new() }
+    fn new(time: u64, text: String, act: Act) -> Step {
+        Step { time, text, below: Vec::new(), act }
     }
 }
 
-pub(super) fn section(
+pub struct Steps {
+    pub all: Vec<Step>,
+    pub ops: Vec<Op>,
+    /// The operations beyond the limit.
+    pub omitted: usize,
+    /// What the client program says about its calls.
+    pub tool: ApiCalls,
+}
+
+/// The steps up to the finding, with at most `limit` operations.
+pub(super) fn gather(
     run: &RunDir,
     manifest: &Manifest,
     subject: &Subject,
     reason: &str,
-) -> String {
-    let Operations { shown: ops, omitted } = operations(run, manifest, subject);
-    let ApiCalls { about, mut calls, .. } = ApiCalls::read(run, |call| match call.is_operator {
+    limit: usize,
+) -> Steps {
+    let Operations { shown: ops, omitted } = operations(run, manifest, subject, limit);
+    let mut tool = ApiCalls::read(run, |call| match call.is_operator {
         true => !call.is_read_only && call.time <= as_read(subject.time),
         // A write's own lookups explain nothing, unless that write shows the failure.
         false => ops.iter().any(|op| {
@@ -58,6 +93,7 @@ pub(super) fn section(
                 && (!call.is_read_only || op.is_read() || op.completed["time"] == subject.time)
         }),
     });
+    let mut calls = std::mem::take(&mut tool.calls);
 
     // A refused request is repeated, often at every node.
     let mut refusals = BTreeSet::new();
@@ -73,7 +109,7 @@ pub(super) fn section(
     let mut steps = events(run, manifest, &faults, !calls.is_empty());
     steps.retain(|it| it.time <= subject.time);
     for step in timeline::own_steps(run, subject.time, OWN_STEPS_PER_KIND) {
-        steps.push(Step::new(step.time, escaped(&format!("({}.)", step.text))));
+        steps.push(Step::new(step.time, escaped(&format!("({}.)", step.text)), Act::Nothing));
     }
     steps.extend(calls.iter().map(|it| of_call(it, as_read(subject.time))));
     let client = Client::of(run, manifest);
@@ -82,21 +118,40 @@ pub(super) fn section(
         let reads = states.divergence.iter().flat_map(|it| of_reads(it, reason, client.as_ref()));
         steps.extend(reads.filter(|it| it.time <= subject.time));
     } else if calls.iter().all(|it| it.is_operator) {
+        let setup = client
+            .as_ref()
+            .and_then(|it| it.line_of(api::SETUP, &().into(), manifest.nodes.first()?.as_str()));
+        steps.extend(setup.map(|it| {
+            Step::new(0, format!("Once the servers are up, run {}.", code(&it)), Act::Setup(it))
+        }));
         steps.extend(ops.iter().map(|it| of_operation(it, client.as_ref())));
     }
     steps.sort_by_key(|it| it.time);
+    Steps { all: steps, ops, omitted, tool }
+}
+
+pub(super) fn section(
+    run: &RunDir,
+    manifest: &Manifest,
+    subject: &Subject,
+    reason: &str,
+) -> String {
+    let limit = if manifest.scenario.op.is_empty() { OPERATIONS_MAX } else { STEPS_MAX };
+    let Steps { all: mut steps, omitted, tool, .. } = gather(run, manifest, subject, reason, limit);
 
     let mut text = "\n## Steps\n\nTimes count from the start of the servers.".to_owned();
-    if calls.is_empty() && !ops.is_empty() && manifest.internal.states.is_none() {
+    if steps.iter().any(|it| matches!(it.act, Act::Operation(_))) {
         text += " A result is the value that the client decoded from the reply.";
     }
-    text.extend(about.map(|it| format!(" {}", escaped(&it))));
-    if faults.iter().any(|(it, _)| it.time <= subject.time && !lost_writes(it).is_empty()) {
+    text.extend(tool.about.map(|it| format!(" {}", escaped(&it))));
+    if steps.iter().any(|it| matches!(&it.act, Act::Fault(event) if !lost_writes(event).is_empty()))
+    {
         text += " A loss of unsynced writes simulates a power loss: undo those writes before the \
                  restart. The runs in real time below have no power loss.";
     }
 
-    let early = steps.len().saturating_sub(STEPS_MAX);
+    let setup = steps.partition_point(|it| Some(it.time) < manifest.times.ready);
+    let early = steps.drain(setup..steps.len().saturating_sub(STEPS_MAX).max(setup)).count();
     if omitted + early > 0 {
         let _ = write!(
             text,
@@ -106,7 +161,7 @@ pub(super) fn section(
     }
 
     text += "\n\n";
-    for (number, Step { time, text: step, below }) in (1..).zip(&steps[early..]) {
+    for (number, Step { time, text: step, below, .. }) in (1..).zip(&steps) {
         let _ = writeln!(text, "{number}. {}: {step}", seconds(*time));
         below.iter().for_each(|line| _ = writeln!(text, "     - {line}"));
     }
@@ -139,7 +194,7 @@ struct Operations {
 
 /// Reads after the last heal only look for the failure, so they are shown if the finding cites them,
 /// or cites nothing.
-fn operations(run: &RunDir, manifest: &Manifest, subject: &Subject) -> Operations {
+fn operations(run: &RunDir, manifest: &Manifest, subject: &Subject, limit: usize) -> Operations {
     let healed = manifest.times.healed_at.unwrap_or(u64::MAX);
     let is_scripted = |op: &Op| {
         let key = op.invoked.get("key").filter(|it| !it.is_null());
@@ -180,20 +235,21 @@ fn operations(run: &RunDir, manifest: &Manifest, subject: &Subject) -> Operation
     });
 
     let count = all.len();
-    let limit = if manifest.scenario.op.is_empty() { OPERATIONS_MAX } else { STEPS_MAX };
     if count > limit {
         let has_object = all.iter().any(|it| subject.is_touched_by(it));
         let matters = |it: &Op| !it.is_read() && (!has_object || subject.is_touched_by(it));
         let latest = all.iter().rev().filter(|it| matters(it)).take(limit).map(|it| it.line);
         let latest = BTreeSet::from_iter(latest);
-        all.retain(|it| subject.cites(it) || latest.contains(&it.line));
+        let is_setup =
+            |it: &Op| it.invoked["f"] == api::SETUP || it.invoked["f"] == "create" && matters(it);
+        all.retain(|it| subject.cites(it) || is_setup(it) || latest.contains(&it.line));
     }
     let omitted = count - all.len();
     Operations { shown: all, omitted }
 }
 
 /// Whether the client program may have made the call for this operation.
-fn is_part(call: &ApiCall, op: &Op) -> bool {
+pub fn is_part(call: &ApiCall, op: &Op) -> bool {
     let end = op.completed["time"].as_u64().unwrap_or(u64::MAX);
     let is_at_node = [&op.invoked, &op.completed].iter().any(|it| it["node"] == call.node.as_str());
     is_at_node
@@ -205,7 +261,7 @@ fn is_part(call: &ApiCall, op: &Op) -> bool {
 }
 
 /// The latest time that a client may read in this instant. A traced clock runs slightly ahead.
-fn as_read(time: u64) -> u64 {
+pub fn as_read(time: u64) -> u64 {
     time.saturating_add(tracer::limits::TICK_NS)
 }
 
@@ -232,7 +288,7 @@ fn of_call(call: &ApiCall, until: u64) -> Step {
         });
     }
     below.extend(below.is_empty().then(|| "No reply arrives.".to_owned()));
-    Step { time: call.time, text: step, below }
+    Step { time: call.time, text: step, below, act: Act::Call(call.clone()) }
 }
 
 fn send(command: &str, node: &str, client: Option<&Client>) -> String {
@@ -243,25 +299,46 @@ fn send(command: &str, node: &str, client: Option<&Client>) -> String {
 }
 
 /// An operation of the workload `api`.
-fn of_command(op: &Op, client: Option<&Client>) -> Step {
-    // A command that crashes its node goes on to the others, which may refuse it.
-    let server = op.completed.get("node").filter(|_| op.completed["type"] == "ok");
-    let (value, node) = (&op.invoked["value"], server.unwrap_or(&op.invoked["node"]));
-    let completion = serde_json::from_value::<Completion>(op.completed["value"].clone());
-    let Completion { sent, reply, .. } =
-        completion.unwrap_or(Completion { reply: op.outcome(), ..Completion::default() });
+pub struct Sent {
+    pub command: String,
+    pub node: String,
+    pub reply: String,
+}
 
-    let command =
-        sent.or_else(|| value.as_str().map(str::to_owned).or_else(|| client?.fence(value)));
-    let step = send(&command.unwrap_or(op.request()), node.as_str().unwrap_or_default(), client);
+impl Sent {
+    pub(super) fn of(op: &Op, client: Option<&Client>) -> Sent {
+        // A command that crashes its node goes on to the others, which may refuse it.
+        let server = op.completed.get("node").filter(|_| op.completed["type"] == "ok");
+        let (value, node) = (&op.invoked["value"], server.unwrap_or(&op.invoked["node"]));
+        let completion = serde_json::from_value::<Completion>(op.completed["value"].clone());
+        let Completion { sent, reply, .. } =
+            completion.unwrap_or(Completion { reply: op.outcome(), ..Completion::default() });
+
+        let command =
+            sent.or_else(|| value.as_str().map(str::to_owned).or_else(|| client?.fence(value)));
+        Sent {
+            command: command.unwrap_or(op.request()),
+            node: node.as_str().unwrap_or_default().to_owned(),
+            reply,
+        }
+    }
+}
+
+fn of_command(op: &Op, client: Option<&Client>) -> Step {
+    let Sent { command, node, reply } = Sent::of(op, client);
     let below = Vec::from_iter((!reply.is_empty()).then(|| format!("Reply: {}", code(&reply))));
-    Step { time: op.time(), text: step, below }
+    Step {
+        time: op.time(),
+        text: send(&command, &node, client),
+        below,
+        act: Act::Command(op.clone()),
+    }
 }
 
 /// The two reads that show the field which a reason names.
 fn of_reads(divergence: &Divergence, reason: &str, client: Option<&Client>) -> Vec<Step> {
     let is_named = |it: &&DifferingField| reason.contains(&it.place());
-    let Some(DifferingField { nodes, read, pointer, values, .. }) =
+    let Some(differing @ DifferingField { nodes, read, pointer, values, .. }) =
         divergence.fields.iter().find(is_named)
     else {
         return Vec::new();
@@ -269,7 +346,12 @@ fn of_reads(divergence: &Divergence, reason: &str, client: Option<&Client>) -> V
     let field = if pointer.is_empty() { "Reply".to_owned() } else { code(pointer) };
     let step = |at: usize| {
         let below = vec![format!("{field}: {}", code(&values[at]))];
-        Step { time: divergence.times[at], text: send(read, nodes[at].as_str(), client), below }
+        Step {
+            time: divergence.times[at],
+            text: send(read, nodes[at].as_str(), client),
+            below,
+            act: Act::Read { field: differing.clone(), side: at },
+        }
     };
     vec![step(0), step(1)]
 }
@@ -286,9 +368,10 @@ fn of_operation(op: &Op, client: Option<&Client>) -> Step {
     }
     let end = op.completed["time"].as_u64().map(|it| format!(" at {}", seconds(it)));
     let result = code(&truncate(&op.outcome(), LINE_CHARS));
-    let below = client.and_then(|it| it.shell_line(op)).map(|it| code(&it)).into_iter();
+    let below =
+        client.and_then(|it| it.shell_line(op, last.or(first)?)).map(|it| code(&it)).into_iter();
     let below = below.chain([format!("Result{}: {result}", end.unwrap_or_default())]).collect();
-    Step { time: op.time(), text: step, below }
+    Step { time: op.time(), text: step, below, act: Act::Operation(op.clone()) }
 }
 
 /// The faults and restarts. Recorded calls replace the faults that request them.
@@ -335,6 +418,7 @@ fn events(
             time: event.time,
             text,
             below: lost.iter().map(|it| code(it)).collect(),
+            act: Act::Fault(event.clone()),
         });
     }
 
@@ -349,10 +433,18 @@ fn events(
             let event = faults.iter().map(|(event, _)| event).find(is_fault);
             let cause = event.map(|it| Group::of_fault(&it.fault));
             match cause.zip(event.map(|it| it.op)) {
-                None => steps.push(Step::new(exited, format!("({name} has stopped.)"))),
+                None => steps.push(Step::new(
+                    exited,
+                    format!("({name} has stopped.)"),
+                    Act::Stop(node.clone()),
+                )),
                 // A node whose disk has failed is restarted when the disk is healed.
                 Some((Some(Group::Disk), FaultOp::Heal)) => {
-                    steps.push(Step::new(exited, format!("Kill {name} (SIGKILL).")));
+                    steps.push(Step::new(
+                        exited,
+                        format!("Kill {name} (SIGKILL)."),
+                        Act::Stop(node.clone()),
+                    ));
                 }
                 Some(_) => {}
             }
@@ -361,15 +453,24 @@ fn events(
                 start(number).zip(start(0)).map(|(now, first)| setup::changes(now, first));
             let changes = changes.iter().flatten().map(|it| format!("With {}", code(it))).collect();
             let is_empty = start(number).is_some_and(|it| it.has_empty_data);
-            let data = match cause {
-                _ if !is_empty => "its data",
-                Some(Some(Group::Kill)) => "its data directory, in which it has saved nothing",
-                _ => "an empty data directory",
+            let is_kept = cause == Some(Some(Group::Kill))
+                || event.is_some_and(|it| it.fault == "restart-graceful");
+            let data = match (is_kept, is_empty) {
+                // A container may keep its data in a volume or in its writable layer.
+                (true, _) if manifest.has_images() => ", with its data",
+                (false, _) if manifest.has_images() => "",
+                (_, false) => ", with its data",
+                (true, true) => ", with its data directory, in which it has saved nothing",
+                (false, true) => ", with an empty data directory",
             };
+
+            let is_wiped = is_empty && !is_kept && !manifest.has_images();
+            let act = Act::Start { node: node.clone(), incarnation: number, is_wiped };
             steps.push(Step {
                 time,
-                text: format!("Start {name} again, with {data}."),
+                text: format!("Start {name} again{data}."),
                 below: changes,
+                act,
             });
         }
     }

@@ -6,21 +6,17 @@ use std::time::Duration;
 use results::fault_group::Group;
 use results::scenario::Mode;
 use results::script::{Roles, ScriptedFault, ScriptedOp, scripted_faults};
-use results::timeline::{Op, Subject};
+use results::timeline::Op;
 use results::{Error, FaultEvent, RunDir, Settings, Span};
 
-use super::finding_time::workload_end;
 use crate::coordinator::position_in;
 use crate::manifest::Manifest;
 use crate::system::api;
 
-/// Two bursts of a dense run.
-const LAST_COMMANDS: usize = 30;
-
 /// An operation of the history, and the entry of a script that repeats it.
-struct Operation {
-    recorded: Op,
-    scripted: ScriptedOp,
+pub(super) struct Operation {
+    pub recorded: Op,
+    pub scripted: ScriptedOp,
 }
 
 /// The run's scenario with its seed, and with all its faults and operations scripted.
@@ -45,85 +41,9 @@ pub fn with_operations(run: &RunDir, manifest: &Manifest) -> Result<Settings, Er
     Ok(update!(Settings { op, ..scenario }))
 }
 
-/// Like [`of_run`], but returns the large cuts that a finding suggests, the largest first. They keep
-/// only its own operations or those on its objects, and no fault or only those on its nodes.
-///
-/// # Errors
-/// A file of the run cannot be read.
-pub fn cuts(run: &RunDir, manifest: &Manifest, subject: &Subject) -> Result<Vec<Settings>, Error> {
-    let scenario = with_faults(run, manifest)?;
-    let mut all = operations(run, manifest);
-    all.retain(|it| !is_fence(manifest, &it.recorded));
-
-    // The harness ends a script with reads of its keys. It cannot derive other final operations.
-    let is_underived = |it: &ScriptedOp| it.key.is_none() && it.value.is_object();
-    let healed = manifest.times.healed_at.unwrap_or(u64::MAX);
-    all.retain(|Operation { recorded: op, scripted }| {
-        let is_workload = op.time() < workload_end(manifest) || is_underived(scripted);
-        op.time() < healed || is_workload && op.time() <= subject.time
-    });
-
-    // A script that goes on after the last heal must still end its faults there.
-    let limit = Duration::from_nanos(healed.saturating_sub(manifest.times.ready.unwrap_or(0)));
-    let subset = |keeps: &dyn Fn(&Op) -> bool| {
-        Vec::from_iter(all.iter().filter(|it| keeps(&it.recorded)).map(|it| it.scripted.clone()))
-    };
-    let (cited, everything) = (subset(&|it| subject.cites(it)), subset(&|_| true));
-    let is_poll =
-        |op: &Op| op.is_read() && subject.cited.iter().any(|it| it.request() == op.request());
-    let touching = subset(&|it| subject.is_touched_by(it) && !it.is_read() || is_poll(it));
-    // A finding of the workload `api` cites nothing. Its cause is usually among the last commands,
-    // and rarely needs earlier ones that were refused.
-    let (cited, touching) = if manifest.internal.states.is_some() {
-        let before = all.iter().map(|it| it.recorded.time()).filter(|time| *time <= subject.time);
-        let since = before.rev().nth(LAST_COMMANDS).unwrap_or(0);
-        let is_last = |op: &Op| op.time() > since;
-        (subset(&is_last), subset(&|op| is_last(op) || op.completed["value"]["refused"] != true))
-    } else {
-        (cited, touching)
-    };
-    // A finding without an object, such as a crash, may need no operation.
-    let first = Vec::from_iter(everything.first().filter(|_| touching.is_empty()).cloned());
-
-    let is_near = |it: &&ScriptedFault| {
-        it.kind.starts_with("action-") || it.targets.iter().any(|node| subject.nodes.contains(node))
-    };
-    let timed = timed_faults(run, manifest)?;
-    let (none, near) = (Vec::new(), Vec::from_iter(timed.iter().filter(is_near).cloned()));
-
-    // The cited operations alone lack the writes to which their positions refer.
-    let has_positions = everything.iter().any(|it| it.position.is_some());
-    let pairs = [
-        (&cited, &scenario.fault),
-        (&first, &scenario.fault),
-        (&touching, &none),
-        (&touching, &near),
-        (&touching, &timed),
-        (&touching, &scenario.fault),
-        (&everything, &none),
-        (&everything, &timed),
-        (&everything, &scenario.fault),
-    ];
-    let pairs = pairs.into_iter().skip(has_positions.into()).filter(|(ops, _)| !ops.is_empty());
-
-    let cut = |(op, fault): (&Vec<ScriptedOp>, &Vec<ScriptedFault>)| {
-        let mut cut =
-            update!(Settings { op: op.clone(), fault: fault.clone(), ..scenario.clone() });
-        if let Some(last) = op.last().filter(|it| it.at >= scenario.time_limit) {
-            cut.time_limit = Span(last.at.0 + Duration::from_millis(1));
-            for fault in &mut cut.fault {
-                let left = Span(limit.saturating_sub(fault.at.0).max(Duration::from_millis(1)));
-                fault.lasts = Some(fault.lasts.map_or(left, |lasts| lasts.min(left)));
-            }
-        }
-        cut
-    };
-    Ok(pairs.map(cut).collect())
-}
-
 /// The faults other than stalls, at the times at which they were injected. With fewer operations,
 /// their triggers would fire at other times, or never.
-fn timed_faults(run: &RunDir, manifest: &Manifest) -> Result<Vec<ScriptedFault>, Error> {
+pub(super) fn timed_faults(run: &RunDir, manifest: &Manifest) -> Result<Vec<ScriptedFault>, Error> {
     let mut events = results::fault_log::read_fault_log(&run.faults())?.records;
     events.retain(|it| Group::of_fault(&it.fault) != Some(Group::Stall));
     events.iter_mut().for_each(|it| it.trigger = "schedule".into());
@@ -178,7 +98,7 @@ pub fn with_faults(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error>
 
 /// The operations of the workload, in the order of their invocations. Each write has the position
 /// that it was the first to return.
-fn operations(run: &RunDir, manifest: &Manifest) -> Vec<Operation> {
+pub(super) fn operations(run: &RunDir, manifest: &Manifest) -> Vec<Operation> {
     let (ready, mut positions) = (manifest.times.ready.unwrap_or(0), BTreeSet::new());
     let scripted = |op: Op| {
         let record = &op.invoked;
@@ -214,6 +134,6 @@ fn operations(run: &RunDir, manifest: &Manifest) -> Vec<Operation> {
 
 /// The harness adds its own fences to a script. The recorded ones matter only as writes, such as
 /// those that advance a revision.
-fn is_fence(manifest: &Manifest, op: &Op) -> bool {
+pub(super) fn is_fence(manifest: &Manifest, op: &Op) -> bool {
     manifest.internal.states.is_some() && op.invoked["f"] == api::FENCE
 }

@@ -8,6 +8,7 @@ use results::scenario::Mark;
 use results::{PartialSettings, RunDir, RunVerdict, Settings};
 
 use super::shrinker::Progress;
+use crate::host::cpu_meter::CpuMeter;
 use crate::judge;
 use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
@@ -54,11 +55,43 @@ impl Target {
     }
 }
 
+/// Measures how much of a budget is spent.
+#[derive(Clone, Copy)]
+pub struct Stopwatch {
+    wall: Instant,
+    /// Counts CPU time instead, but at least this share of the wall-clock time.
+    cpu: Option<(CpuMeter, f64)>,
+}
+
+impl Stopwatch {
+    pub fn since(wall: Instant) -> Stopwatch {
+        Stopwatch { wall, cpu: None }
+    }
+
+    /// For a budget of CPU time that must be spent `within` a wall-clock time.
+    pub fn of_cpu(budget: Duration, within: Duration) -> Stopwatch {
+        let share = budget.div_duration_f64(within.max(Duration::from_secs(1)));
+        Stopwatch { wall: Instant::now(), cpu: Some((CpuMeter::start(), share)) }
+    }
+
+    pub fn elapsed(&self) -> Duration {
+        let wall = self.wall.elapsed();
+        self.cpu.map_or(wall, |(meter, share)| meter.elapsed().max(wall.mul_f64(share)))
+    }
+
+    /// When the budget is spent at the latest.
+    pub fn deadline(&self, budget: Duration) -> Instant {
+        let slowed =
+            self.cpu.filter(|(_, share)| *share > 0.0).map(|(_, share)| budget.div_f64(share));
+        self.wall + slowed.unwrap_or(budget)
+    }
+}
+
 /// One invocation of `shrink`.
 pub struct Job<'a> {
     pub frontend: &'a dyn Frontend,
     /// Creates the display for a check, a start time and a budget.
-    pub display: fn(&str, Instant, Duration) -> Display,
+    pub display: fn(&str, Stopwatch, Duration) -> Display,
     pub check: Option<&'a Signature>,
     /// Seeds to search, if there is no failing lockstep run yet.
     pub seeds: &'a Range<u64>,
@@ -71,7 +104,7 @@ pub struct Job<'a> {
     pub out: &'a Path,
     /// The expected result of that scenario as a regression test.
     pub mark: Option<Mark>,
-    pub began: Instant,
+    pub began: Stopwatch,
     pub budget: Option<Duration>,
     pub is_interrupted: &'a (dyn Fn() -> bool + Sync),
 }

@@ -1,6 +1,6 @@
 //! Shrinking in lockstep, with the deterministic oracle.
 //!
-//! The passes stop at a local minimum. Until the result is small, they are restarted from other
+//! The passes stop at a local minimum. Without the tracer, they are then restarted from other
 //! failing runs ([`seed_search`]), and the best scenario of all restarts is kept.
 
 use std::cmp::Reverse;
@@ -13,12 +13,13 @@ use results::timeline::{Detail, Subject};
 use results::{RunDir, RunVerdict, Settings, Span};
 
 use super::finding_time::{episodes_until, finding_time, truncate_after, workload_end};
-use super::job::{BUDGET, Job, RecordedRun};
+use super::job::{BUDGET, Job, RecordedRun, Stopwatch};
 use super::outcome::{Confirmation, Shrunk, checkpoint, confirm_once};
 use super::passes::reduce;
 use super::seed_search::{self, SmallRunSearch, first_failing_seed};
 use super::shrinker::{Oracle, Progress, Shrinker};
-use super::{explicit, robust};
+use super::{cuts, explicit, robust};
+use crate::judge::finding::Finding;
 use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
 use crate::search::early_stop::Question;
@@ -57,7 +58,7 @@ const RATE_SEEDS_MAX: u32 = 128;
 /// read.
 const SMALL_FAULTS: usize = 3;
 const SMALL_OPERATIONS: usize = 10;
-const TRACED_OPERATIONS: usize = 20;
+
 /// The time limits of the first reduction, each seed search and each restart are the budget divided
 /// by these numbers.
 const FIRST_REDUCTION_DIVISOR: u32 = 6;
@@ -72,6 +73,8 @@ struct Start {
     scenario: Settings,
     check: Signature,
     small_runs: Option<SmallRunSearch>,
+    /// See [`Launcher::original`].
+    original: Option<Finding>,
 }
 
 /// The smallest scenario of all restarts.
@@ -95,11 +98,11 @@ impl Best {
         self.scenario.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn is_small(&self, operations_max: usize) -> bool {
+    fn is_small(&self) -> bool {
         self.get().is_some_and(|best| {
             is_explicit(&best)
                 && best.fault.len() <= SMALL_FAULTS
-                && best.op.len() <= operations_max
+                && best.op.len() <= SMALL_OPERATIONS
         })
     }
 }
@@ -180,10 +183,11 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     }
 
     step("trying the result with other seeds, and in real time");
-    let deadline = job.began + clock.limit;
+    let deadline = job.began.deadline(clock.limit);
     let trials = Trials::of(&rest, &smallest, &check, RATE_SEEDS_MAX, job.workers(), deadline);
 
     Ok(Some(Shrunk {
+        script: None,
         path: job.out.to_owned(),
         scenario: job.marked(&smallest),
         original: job.target.scripted(),
@@ -212,7 +216,7 @@ fn robust_until(elapsed: Duration, budget: Duration) -> Duration {
 
 /// The time limit of a job.
 struct Clock<'a> {
-    began: Instant,
+    began: Stopwatch,
     limit: Duration,
     is_interrupted: &'a (dyn Fn() -> bool + Sync),
 }
@@ -249,7 +253,7 @@ struct Reduced {
 
 /// Searches for the smallest failing scenario, and saves each improvement.
 fn minimise(job: &Job<'_>, clock: &Clock<'_>, start: Start) -> Reduced {
-    let Start { scenario, check, mut small_runs } = start;
+    let Start { scenario, check, mut small_runs, original } = start;
     // The end of the current phase, in milliseconds since the job began.
     let deadline_ms = AtomicU64::new(u64::MAX);
     let begin_phase = |time: Duration| {
@@ -261,7 +265,8 @@ fn minimise(job: &Job<'_>, clock: &Clock<'_>, start: Start) -> Reduced {
     };
 
     let display = (job.display)(check.check(), job.began, clock.limit);
-    let launcher = Launcher { should_stop: &is_phase_over, ..job.launcher };
+    let launcher =
+        Launcher { should_stop: &is_phase_over, original: original.as_ref(), ..job.launcher };
     let best = Best::default();
     let save = |one: &Settings, rate: Rate| {
         if best.offer(one) {
@@ -305,23 +310,22 @@ fn minimise(job: &Job<'_>, clock: &Clock<'_>, start: Start) -> Reduced {
         let reduced = reduce(shrinker, scenario);
         script_again(&reduced).map_or(reduced, |scripted| reduce(shrinker, scripted))
     };
-    // Under the tracer, a restart costs as much as the first reduction.
+
     begin_phase(if is_traced { clock.limit } else { clock.limit / FIRST_REDUCTION_DIVISOR });
     smallest = reduce(&shrinker, smallest);
 
-    // Another run has other findings than the one that a filter follows.
-    let restarts = if job.launcher.filter.is_some() { 0 } else { RESTARTS_MAX };
+    // Another run has other findings than the one that a filter follows. In a product, it may have
+    // another bug with the same signature.
+    let restarts = if is_traced || job.launcher.filter.is_some() { 0 } else { RESTARTS_MAX };
     for round in 0..restarts {
-        if best.is_small(if is_traced { TRACED_OPERATIONS } else { SMALL_OPERATIONS })
-            || clock.is_over()
-        {
+        if best.is_small() || clock.is_over() {
             break;
         }
 
         begin_phase(clock.limit / SEARCH_DIVISOR);
         smallest = best.get().unwrap_or(smallest);
         let next = match &mut small_runs {
-            Some(search) if round % 2 == 1 || is_traced => {
+            Some(search) if round % 2 == 1 => {
                 search.next(phase, &is_phase_over, |run, scenario| {
                     Some(start_from_dir(phase, run, scenario, &check, &*display).ok()?.scenario)
                 })
@@ -496,7 +500,7 @@ fn start_from_dir(
 }
 
 /// The most explicit form of a lockstep run that still fails. In order of preference it is one of the
-/// [`explicit::cuts`], scripts all operations, only the faults, or nothing.
+/// [`cuts`], scripts all operations, only the faults, or nothing.
 fn start_from_run(
     job: &Job<'_>,
     run: &RunDir,
@@ -527,15 +531,16 @@ fn start_from_run(
 
     let own = update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
     let mut candidates = Vec::from_iter(episodes_until(run, &own, found_at));
-    // A script of many episodes would hardly repeat their races, so it is tried only without them.
+    // A script of many episodes would hardly repeat their races, so it is tried only with few faults.
     let has_episodes = own.episodes().len() > SMALL_FAULTS;
     let mut cuts = subject
         .as_ref()
-        .map_or(Ok(Vec::new()), |it| explicit::cuts(run, manifest, it))
+        .zip(violated)
+        .map_or(Ok(Vec::new()), |(it, found)| cuts::cuts(run, manifest, it, &found.check.reason))
         .map_err(text)?;
     if has_episodes {
         // A comparison of builds needs a script, because episodes make other requests under each seed.
-        cuts.retain(|it| it.fault.is_empty() || job.launcher.filter.is_some());
+        cuts.retain(|it| it.fault.len() <= SMALL_FAULTS || job.launcher.filter.is_some());
         candidates.splice(..0, cuts);
     } else {
         candidates = cuts;
@@ -561,7 +566,13 @@ fn start_from_run(
     let candidates: Vec<Settings> = short.chain(full.iter().cloned()).collect();
 
     let is_over = || job.is_over(job.budget() / RESERVE_DIVISOR) || (job.launcher.should_stop)();
-    let launcher = Launcher { should_stop: &is_over, ..job.launcher };
+    // A user who names only a check accepts any of its failures.
+    // An older version may have given the finding a coarser signature.
+    let is_current = !manifest.quirks().no_silences;
+    let mut original = violated
+        .filter(|_| is_traced && is_current && !job.check.is_some_and(Signature::is_check))
+        .cloned();
+    let launcher = Launcher { should_stop: &is_over, original: original.as_ref(), ..job.launcher };
     let shrinker = Shrinker::new(&launcher, check, job.workers(), &is_over).on_progress(show);
     shrinker.report("cutting around the finding", &explicit::of_run(run, manifest).map_err(text)?);
     let scenario = match shrinker.first_failing(&candidates) {
@@ -585,7 +596,9 @@ fn start_from_run(
     let scenario = shrinker.improve(scenario, Vec::from_iter(tied));
 
     let small_runs = SmallRunSearch::of_run(job, run, manifest, check, found_at);
-    Ok(Start { scenario, check: check.clone(), small_runs })
+    // With other faults, a generated workload uses other keys.
+    original.iter_mut().filter(|_| !is_explicit(&scenario)).for_each(|it| it.keys.clear());
+    Ok(Start { scenario, check: check.clone(), small_runs, original })
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@
 //! real time. The time budget bounds the total.
 //!
 //! 1. [`explicit`] turns the failing run into a scenario that scripts its faults and operations,
-//!    so that removing one of them does not redraw the others.
+//!    so that removing one of them does not redraw the others. [`cuts`] keep what its finding suggests.
 //! 2. [`passes`] remove faults, operations, nodes and time until a fixed point. The [`shrinker`]
 //!    tests their candidates in parallel, with a deterministic or a statistical oracle.
 //! 3. [`robust`] prefers a result that fails under many seeds, and so on other builds.
@@ -21,6 +21,7 @@
 //!
 //! [`lockstep`] and [`real_time`] drive these steps and divide the budget among them.
 
+mod cuts;
 mod ddmin;
 pub mod explicit;
 mod finding_time;

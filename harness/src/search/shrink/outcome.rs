@@ -35,6 +35,8 @@ const NEEDED_OPERATIONS_MAX: usize = 20;
 pub struct Shrunk {
     /// The file that holds `scenario`.
     pub path: PathBuf,
+    /// The shell script beside the bug report, once it is saved.
+    pub script: Option<PathBuf>,
     pub scenario: Settings,
     /// The preserved failure.
     pub check: Signature,
@@ -148,7 +150,7 @@ impl Shrunk {
     }
 
     /// Writes the final scenario file, and its bug report.
-    pub fn save(self, job: &Job<'_>) -> anyhow::Result<Shrunk> {
+    pub fn save(mut self, job: &Job<'_>) -> anyhow::Result<Shrunk> {
         let mut comments = vec![
             format!("Violates {}; {}.", self.check, self.reduction()),
             format!("It {}.", self.how_often()),
@@ -170,9 +172,11 @@ impl Shrunk {
         }
 
         if let Some(issue) = &self.confirmation.issue {
+            self.script = issue.script.write_beside(&issue::beside(&self.path))?;
             let page = issue.page(
                 &self.trials,
                 &update!(Settings { mark: None, expect: None, ..self.scenario.clone() }),
+                self.script.as_deref(),
             );
             let page = originals::restore(page, &self.scenario, &job.prepared.build());
             results::write_atomically(&issue::beside(&self.path), page.as_bytes())?;

@@ -113,6 +113,7 @@ pub fn shrink(job: &Job<'_>) -> anyhow::Result<Shrunk> {
     let Confirmed { smallest, confirmation } = confirm(job, &check, parallel, accepted);
     let trials = Trials { other_seeds: None, real_time: Some(Ok(confirmation.rate)) };
     Ok(Shrunk {
+        script: None,
         path: job.out.to_owned(),
         scenario: job.marked(&smallest),
         check,

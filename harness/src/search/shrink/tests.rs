@@ -304,3 +304,23 @@ fn episodes_shrink_to_those_that_matter() {
         assert_eq!(reduce(&shrinker, all).episodes(), needed);
     }
 }
+
+#[test]
+fn micro_operations_and_their_keys_are_removed() {
+    let mut all = large();
+    for (number, op) in (0..).zip(&mut all.op) {
+        (op.key, op.value) =
+            (None, json!([["r", number % 7, null], ["append", number % 5, number]]));
+    }
+    let needed = json!(["append", 2, 17]);
+    let fails =
+        |it: &Settings| it.op.iter().any(|op| op.value.as_array().unwrap().contains(&needed));
+
+    let fake = Fake { fails, runs: AtomicU64::new(0) };
+    let shrinker = Shrinker::new(&fake, &"wanted".into(), 1, &|| false)
+        .with_oracle(Oracle::Deterministic { seeds: 3 });
+    assert_eq!(
+        Vec::from_iter(reduce(&shrinker, all).op.into_iter().map(|it| it.value)),
+        [json!([needed])]
+    );
+}

@@ -94,7 +94,11 @@ impl Criteria {
         let exempt = Criteria::searched_runs(tally) + self.ineffective_runs(tally);
         let open = undecided + tally.known_undecided - exempt;
         if open as f64 > self.undecided_max * (runs - exempt) as f64 {
-            let (kind, set) = tally.undecided.iter().max_by_key(|(_, set)| set.count)?;
+            // The exempt runs are vacuous ones.
+            let (kind, set) = tally.undecided.iter().max_by_key(|(kind, set)| {
+                let is_vacuous = kind.checks.iter().any(|it| it == "vacuity");
+                set.count.saturating_sub(if is_vacuous { exempt } else { 0 })
+            })?;
             return Some(format!(
                 "{open} of {runs} runs are undecided, more than --max-undecided allows; most often {}, \
                  first with seed {}: {}",

@@ -145,8 +145,14 @@ impl Job {
             Job::Run(job) => Output::Run(Box::new(job.run(setup, plan, running))),
             Job::Shrink(failure, earlier, is_deterministic) => {
                 let is_over = || setup.is_over();
-                let result =
-                    setup.shrinker.shrink(&failure, earlier, folder, is_deterministic, is_over);
+                let result = setup.shrinker.shrink(
+                    &failure,
+                    earlier,
+                    folder,
+                    is_deterministic,
+                    setup.left(),
+                    is_over,
+                );
                 Output::Shrink(result.map(Box::new))
             }
             Job::Inquiry(mut job) => {

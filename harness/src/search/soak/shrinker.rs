@@ -18,7 +18,9 @@ use crate::host::cpu_meter;
 use crate::search::soak::log::ShrinkResult;
 use crate::search::soak::store::FirstFailure;
 
-/// The default budget: twice that of `shrink`, because the soak's runs compete for the CPUs.
+/// A busy machine may stretch the default budget by this factor.
+const STRETCH_MAX: u32 = 10;
+/// The default budget in lockstep, in CPU time.
 const BUDGET: Duration = Duration::from_mins(2);
 const BUDGET_IN_REAL_TIME: Duration = Duration::from_mins(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -53,9 +55,13 @@ impl Shrinker {
         earlier: usize,
         soak: &Path,
         is_deterministic: bool,
+        left: Option<Duration>,
         is_over: impl Fn() -> bool,
     ) -> Option<ShrinkResult> {
         let budget = self.budget(is_deterministic);
+        let stretched = (self.budget.is_none() && is_deterministic).then_some(budget * STRETCH_MAX);
+        let within = stretched.map(|it| it.min(left.unwrap_or(it)));
+
         let unshrunk = |problem: String| ShrinkResult {
             run: failure.run,
             violated: failure.violated.clone(),
@@ -68,11 +74,13 @@ impl Shrinker {
         let number = if earlier == 0 { String::new() } else { format!(".{}", earlier + 1) };
         let scenario = folder.join(format!("shrunk{number}.toml"));
         let (report, log) = (scenario.with_extension("json"), format!("shrink{number}.log"));
-        let mut child = match start(failure, budget, &scenario, &report, &folder.join(&log)) {
+        let mut child = match start(failure, budget, within, &scenario, &report, &folder.join(&log))
+        {
             Ok(child) => child,
             Err(error) => return Some(unshrunk(format!("it could not be started: {error}"))),
         };
-        let Exit { code, was_interrupted } = wait(&mut child, budget + CONFIRMATION_GRACE, is_over);
+        let Exit { code, was_interrupted } =
+            wait(&mut child, stretched.unwrap_or(budget) + CONFIRMATION_GRACE, is_over);
 
         let text = std::fs::read(&report).unwrap_or_default();
         let report: Json = serde_json::from_slice(&text).unwrap_or_default();
@@ -116,6 +124,7 @@ impl Shrinker {
 fn start(
     failure: &FirstFailure,
     budget: Duration,
+    within: Option<Duration>,
     scenario: &Path,
     report: &Path,
     log: &Path,
@@ -133,6 +142,7 @@ fn start(
         .args(["--format", "json", "--jobs", "1", "--budget"])
         .arg(results::Span(budget).to_string())
         .args(failure.signature.iter().map(|it| format!("--check={}", it.recurrence())))
+        .args(within.map(|it| format!("--within={}s", it.as_secs().max(1))))
         .arg("--out")
         .arg(scenario)
         .stdin(Stdio::null())

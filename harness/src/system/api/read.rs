@@ -119,6 +119,15 @@ impl Read {
         Some(Lines { all, ignored })
     }
 
+    /// The entries of `ignore` and of `unordered`: a field as its name, and a path as `of_path` gives it.
+    pub fn selectors(&self, of_path: fn(&str) -> Json) -> [Json; 2] {
+        let encoded = |it: &Selector| match it {
+            Selector::Field(name) => name.as_str().into(),
+            Selector::Path(path) => of_path(path),
+        };
+        [&self.ignore, &self.unordered].map(|all| all.iter().map(encoded).collect())
+    }
+
     fn ignores(&self, path: &[String]) -> bool {
         self.ignore.iter().any(|it| it.selects(path))
     }

@@ -19,6 +19,19 @@ const aboutCalls = "The commands need etcdctl 3.6, curl and jq, and the servers'
 	"Replies, and requests without a command, are messages of etcd's gRPC API in protobuf's text format. " +
 	"The members start with new IDs each time, so look them up with MemberList. A lease from etcdctl has a new ID too."
 
+// The filter reads protobuf's text format, and etcdctl's JSON and fields. The headers of a watch depend on its batches.
+var tool = Tool{About: aboutCalls, Unavailable: "etcdserver: no leader", Facts: `local names='key|value|version|lease|(create|mod|compact)revision'
+case $1 in
+  Put | Range | DeleteRange | Txn) names+='|revision|count|more|deleted|succeeded' ;;
+  Watch) ;;
+  LeaseTimeToLive | LeaseLeases) return 1 ;;
+  *) return 0 ;;
+esac
+jq -Rr --arg names "^($names)$" 'startswith("{") as $json | scan("(\\w+)\"? ?: ?(\"(?:[^\"\\\\]|\\\\.)*\"|\\w+)")
+  | (.[0] | ascii_downcase | sub("_"; "")) as $name | .[1] | select(($name | test($names)) and . != "0" and . != "false")
+  | if startswith("\"") then fromjson else . end | if $json and ($name | test("key|value")) then @base64d else . end
+  | "\($name) \(.)"'`}
+
 var (
 	readOnly = regexp.MustCompile(`^(Range|Watch|Authenticate|Snapshot|Hash.*|.*(List|Status|Get|Leases|TimeToLive))$`)
 	// The IDs and the term in a header explain nothing to a reader.

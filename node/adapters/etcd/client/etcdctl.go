@@ -3,6 +3,7 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
@@ -38,8 +39,11 @@ func shellLine(endpoint, user string, request any) string {
 			return input + " | " + ShellLine(append(etcdctl, "txn")...)
 		}
 	case *pb.WatchRequest:
-		// etcdctl has no filters.
-		if w := r.GetCreateRequest(); w != nil && len(w.Filters) == 0 {
+		if w := r.GetCreateRequest(); len(w.GetFilters()) > 0 {
+			// etcdctl has no filters.
+			body, _ := json.Marshal(Fields{"create_request": w})
+			return gatewayLine(endpoint, user, "watch", string(body)) + " -N &"
+		} else if w != nil {
 			if line := ShellLine(append(etcdctl, watchArguments(w)...)...); line != "" {
 				return line + " &"
 			}

@@ -45,7 +45,7 @@ func TestRequestsBecomeCommandsOrNothing(t *testing.T) {
 			&pb.TxnRequest{Compare: []*pb.Compare{unchanged}, Failure: []*pb.RequestOp{remove}},
 			`printf '%s\n' 'mod("k") = "4"' '' '' 'del "a b"' '' | etcdctl --endpoints=e -w json txn`,
 		},
-		{watch(pb.WatchCreateRequest{Key: []byte("k"), Filters: []pb.WatchCreateRequest_FilterType{0}}), ""},
+		{watch(pb.WatchCreateRequest{Key: []byte("k"), Filters: []pb.WatchCreateRequest_FilterType{0}}), `curl -sS http://e/v3/watch -d '{"create_request":{"key":"aw==","filters":[0]}}' -N &`},
 		{&pb.PutRequest{Key: []byte("a\nb")}, ""},
 		{&pb.StatusRequest{}, ""},
 	} {

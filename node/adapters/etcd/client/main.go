@@ -34,7 +34,7 @@ func main() {
 		"defragment": Handle(defragment), "update-member": operator(updateMember),
 		"force-new-cluster": operator(prepareForce), "restore": operator(prepareRestore),
 	})
-	DescribeCalls(aboutCalls)
+	tool.Describe()
 	Serve(requestTimeout, handlers)
 }
 

@@ -25,6 +25,15 @@ const aboutCalls = "The commands need the NATS CLI, and the servers' names must 
 	"A direct get reads the replica of the server that receives it, whose state is also at /jsz?streams=true on port 8222. " +
 	"nats-server-sdk is nats-server, built with its assertions."
 
+// The CLI exits with 0 after a timeout. The filter keeps payloads and sequence numbers, each kind in its order.
+var tool = Tool{
+	About:       aboutCalls,
+	OK:          "Received with rtt|Published",
+	Unavailable: "(?i:no responders)|no servers available|temporarily unavailable",
+	Facts: `sed -E 's/^(\[.*\] |message )*(-?[0-9]+)( .*)?$/\1 "payload":\2/' |
+  grep -oE '(Nats-Sequence: |"(payload|seq|(first|last)_seq|messages|purged|duplicate|success|err_code)":)[-0-9a-z]+' | sort -s -t: -k1,1`,
+}
+
 var readOnly = regexp.MustCompile(`^\$JS\.API\.(.*\.)?(INFO|GET)\b`)
 
 // Fields of API replies that repeat the request, or explain nothing to a reader.

@@ -71,6 +71,6 @@ func main() {
 			return act(As(ctx, Operator), node, body)
 		}
 	}
-	DescribeCalls(aboutCalls)
+	tool.Describe()
 	Serve(8*time.Second, handlers)
 }

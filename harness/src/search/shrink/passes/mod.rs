@@ -35,7 +35,7 @@ const PASSES: &[(Scope, Pass)] = &[
     (Scope::Traced, faults::remove_all_faults),
     (Scope::Traced, cluster::keep_one_node),
     (Scope::Traced, faults::remove_fault_kinds),
-    (Scope::Traced, time::truncate_if_long),
+    (Scope::Traced, time::truncate_if_generated),
     (Scope::Traced, time::shorten_gaps),
     (Scope::Traced, workload::sweep_keys),
     (Scope::Traced, workload::remove_operation_kinds),
@@ -44,8 +44,8 @@ const PASSES: &[(Scope, Pass)] = &[
     (Scope::Protocol, cluster::lower_options),
     (Scope::Protocol, workload::sample_operations),
     (Scope::Protocol, time::truncate_by_sixteenths),
-    (Scope::Traced, time::trim_end),
     (Scope::Traced, workload::sweep_operations),
+    (Scope::Traced, time::trim_end),
     (Scope::Traced, time::shorten_gaps),
     (Scope::Protocol, faults::remove_faults),
     (Scope::Statistical, faults::remove_faults),
@@ -53,6 +53,7 @@ const PASSES: &[(Scope, Pass)] = &[
     (Scope::Statistical, time::truncate_by_quarters),
     (Scope::Protocol, workload::remove_clients),
     (Scope::Protocol, workload::remove_operations),
+    (Scope::Deterministic, workload::sweep_micro_operations),
     (Scope::Traced, cluster::reset_options),
     (Scope::Traced, faults::keep_unsynced_writes),
     (Scope::Traced, faults::remove_faults),
@@ -144,7 +145,7 @@ fn first_failing_reseeded(
     Some(at % candidates.len())
 }
 
-/// Removes whole kinds of item. Such a change moves the whole schedule, so it gets several seeds.
+/// Removes whole kinds of item.
 fn remove_kinds<T: Clone>(
     shrinker: &Shrinker<'_>,
     items: &[T],
@@ -159,14 +160,9 @@ fn remove_kinds<T: Clone>(
         kinds.extend((!kinds.contains(&kind)).then_some(kind));
     }
 
-    let mut seed = of_kinds(&kinds).seed;
     // Kinds pay only if many have several items.
-    if items.len() * 2 > kinds.len() * 3 {
-        kinds = sweep(kinds, &|| shrinker.should_stop(), |lists| {
-            first_failing_reseeded(shrinker, &Vec::from_iter(lists.iter().map(of_kinds)), &mut seed)
-        });
-    }
-    reseeded(&of_kinds(&kinds), seed)
+    let pays = items.len() * 2 > kinds.len() * 3;
+    if pays { sweep_items(shrinker, kinds, |it| of_kinds(&it)) } else { of_kinds(&kinds) }
 }
 
 /// Removes single items with [`sweep`].

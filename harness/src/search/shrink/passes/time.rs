@@ -10,9 +10,9 @@ use super::Shrinker;
 
 /// [`trim_end`] ends the run a multiple of this margin after its last event.
 const MARGIN: Duration = Duration::from_millis(500);
-const SHORT_SCRIPT: usize = 100;
+
 /// The limits of [`shorten_gaps`].
-const GAPS: [Duration; 3] =
+pub const GAPS: [Duration; 3] =
     [Duration::from_millis(50), Duration::from_millis(500), Duration::from_secs(3)];
 /// Time left before the first fault, in which clients can write.
 const WARM_UP: Duration = Duration::from_millis(300);
@@ -35,13 +35,9 @@ pub fn truncate_by_quarters(shrinker: &Shrinker<'_>, best: Settings) -> Settings
     truncate(shrinker, best, &[4, 8, 12])
 }
 
-/// [`truncate_by_quarters`], unless the script is short enough for other passes to do as well.
-pub fn truncate_if_long(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
-    if (1..=SHORT_SCRIPT).contains(&best.op.len()) {
-        best
-    } else {
-        truncate_by_quarters(shrinker, best)
-    }
+/// A script is already cut at its finding, and other passes shorten it.
+pub fn truncate_if_generated(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
+    if best.op.is_empty() { truncate_by_quarters(shrinker, best) } else { best }
 }
 
 /// Tests prefixes of the run, whose lengths are given in sixteenths.
@@ -76,7 +72,29 @@ pub fn trim_end(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.improve(best, candidates)
 }
 
-/// Shortens each gap between scripted events to a limit. Without faults, it first tries all
+/// Shortens each gap between scripted events to a limit.
+pub fn with_gaps(scenario: &Settings, gap: Duration) -> Settings {
+    let end_of = |it: &ScriptedFault| it.lasts.map(|lasts| Span(it.at.0 + lasts.0));
+    let faults = scenario.fault.iter().flat_map(|it| [Some(it.at), end_of(it)]).flatten();
+    let times = scenario.op.iter().map(|it| it.at).chain(faults).chain([scenario.time_limit]);
+    let times = BTreeSet::from_iter(times.map(|it| it.0));
+
+    let shift = |(old, new): &mut (Duration, Duration), time: &Duration| {
+        (*old, *new) = (*time, *new + time.saturating_sub(*old).min(gap));
+        Some((*old, Span(*new)))
+    };
+    let new = BTreeMap::from_iter(times.iter().scan(Default::default(), shift));
+    let mut shorter =
+        update!(Settings { time_limit: new[&scenario.time_limit.0], ..scenario.clone() });
+    shorter.op.iter_mut().for_each(|it| it.at = new[&it.at.0]);
+    for fault in &mut shorter.fault {
+        let (at, end) = (new[&fault.at.0], end_of(fault).map(|it| new[&it.0]));
+        (fault.at, fault.lasts) = (at, end.map(|end| Span(end.0.saturating_sub(at.0))));
+    }
+    shorter
+}
+
+/// Tries shorter gaps. Without faults, it first tries all
 /// operations in sequence on one client, which is the easiest to follow.
 pub fn shorten_gaps(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     if best.op.is_empty() {
@@ -84,30 +102,12 @@ pub fn shorten_gaps(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     }
 
     shrinker.report("removing idle time", &best);
-    let end_of = |it: &ScriptedFault| it.lasts.map(|lasts| Span(it.at.0 + lasts.0));
-    let faults = best.fault.iter().flat_map(|it| [Some(it.at), end_of(it)]).flatten();
-    let times = best.op.iter().map(|it| it.at).chain(faults).chain([best.time_limit]);
-    let times = BTreeSet::from_iter(times.map(|it| it.0));
-    let with_gaps = |gap: Duration| {
-        let shift = |(old, new): &mut (Duration, Duration), time: &Duration| {
-            (*old, *new) = (*time, *new + time.saturating_sub(*old).min(gap));
-            Some((*old, Span(*new)))
-        };
-        let new = BTreeMap::from_iter(times.iter().scan(Default::default(), shift));
-        let mut shorter = update!(Settings { time_limit: new[&best.time_limit.0], ..best.clone() });
-        shorter.op.iter_mut().for_each(|it| it.at = new[&it.at.0]);
-        for fault in &mut shorter.fault {
-            let (at, end) = (new[&fault.at.0], end_of(fault).map(|it| new[&it.0]));
-            (fault.at, fault.lasts) = (at, end.map(|end| Span(end.0.saturating_sub(at.0))));
-        }
-        shorter
-    };
 
-    let mut sequential = with_gaps(GAPS[0]);
+    let mut sequential = with_gaps(&best, GAPS[0]);
     sequential.op.iter_mut().for_each(|it| it.client = 0);
     // A candidate costs a run, so it must save a quarter of the time.
     let pays = |it: &Settings| it.time_limit.0 * 4 < best.time_limit.0 * 3;
-    let shorter = GAPS.into_iter().map(with_gaps).filter(pays);
+    let shorter = GAPS.into_iter().map(|gap| with_gaps(&best, gap)).filter(pays);
     let candidates =
         best.fault.is_empty().then_some(sequential).into_iter().chain(shorter).collect();
     shrinker.improve(best, candidates)

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use results::Settings;
-use results::script::ScriptedOp;
+use results::script::{ScriptedOp, micro_operations};
+use serde_json::Value as Json;
 
 use super::{Shrinker, ddmin_nonempty, remove_kinds, sweep_items};
-use crate::search::shrink::ddmin::sweep;
 
 /// Clients and operations per second that [`reduce_load`] tests, lightest first.
 const LOADS: [(u32, f64); 3] = [(2, 10.0), (3, 30.0), (5, 50.0)];
@@ -24,18 +24,48 @@ pub fn sample_operations(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.improve(best, candidates)
 }
 
-/// Removes all operations on a key at once.
+/// The scenario with the micro-operations that `keeps` selects, by the index of their transaction,
+/// their own index and their key. An empty transaction is removed.
+fn with_micro_operations(
+    scenario: &Settings,
+    keeps: impl Fn(usize, usize, &Json) -> bool,
+) -> Settings {
+    let reduced = |(at, op): (usize, &ScriptedOp)| {
+        let Some(steps) = micro_operations(&op.value) else { return Some(op.clone()) };
+        let kept = steps.iter().enumerate().filter(|(own, it)| keeps(at, *own, &it[1]));
+        let kept = Vec::from_iter(kept.map(|(_, it)| it.clone()));
+        (!kept.is_empty()).then(|| update!(ScriptedOp { value: kept.into(), ..op.clone() }))
+    };
+    update!(Settings {
+        op: scenario.op.iter().enumerate().filter_map(reduced).collect(),
+        ..scenario.clone()
+    })
+}
+
+/// Removes all operations and micro-operations on a key at once.
 pub fn sweep_keys(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing keys", &best);
-    let key_of = |op: &ScriptedOp| op.key.as_ref().map(ToString::to_string);
-    let with = |keys: &Vec<Option<String>>| {
-        let op = best.op.iter().filter(|it| keys.contains(&key_of(it))).cloned().collect();
-        update!(Settings { op, ..best.clone() })
+    let keys_of = |op: &ScriptedOp| match micro_operations(&op.value) {
+        Some(steps) => Vec::from_iter(steps.iter().map(|it| it[1].to_string())),
+        None => vec![op.key.clone().unwrap_or_default().to_string()],
     };
-    let keys = Vec::from_iter(BTreeSet::from_iter(best.op.iter().map(key_of)));
-    with(&sweep(keys, &|| shrinker.should_stop(), |lists| {
-        shrinker.first_failing(&Vec::from_iter(lists.iter().map(with)))
-    }))
+
+    let keys = BTreeSet::from_iter(best.op.iter().flat_map(keys_of));
+    sweep_items(shrinker, Vec::from_iter(keys), |keys| {
+        let has = |key: &String| keys.binary_search(key).is_ok();
+        let mut fewer = with_micro_operations(&best, |_, _, key| has(&key.to_string()));
+        fewer.op.retain(|op| keys_of(op).iter().any(has));
+        fewer
+    })
+}
+
+pub fn sweep_micro_operations(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
+    shrinker.report("removing micro-operations", &best);
+    let lengths = best.op.iter().map(|it| micro_operations(&it.value).map_or(0, <[Json]>::len));
+    let all = lengths.enumerate().flat_map(|(at, length)| (0..length).map(move |own| (at, own)));
+    sweep_items(shrinker, all.collect(), |kept| {
+        with_micro_operations(&best, |at, own, _| kept.binary_search(&(at, own)).is_ok())
+    })
 }
 
 pub fn remove_operation_kinds(shrinker: &Shrinker<'_>, best: Settings) -> Settings {

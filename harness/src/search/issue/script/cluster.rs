@@ -1,0 +1,152 @@
+//! The part of a script that supplies the files, and starts the servers.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use results::RunDir;
+
+use super::variables::with_variable;
+use super::{function, words};
+use crate::driver::container::NODE_FOLDER;
+use crate::host::shell::quoted;
+use crate::manifest::{Manifest, Start};
+use crate::search::issue::setup::{UserFile, user_files};
+
+/// Where a traced node sees the builds and the files of a built-in system.
+const CACHED: &str = r#"[^\s'"=]*/\.cache/(?:whitewater/)?[\w.+-]+/"#;
+
+pub struct Cluster {
+    starts: Vec<Start>,
+    /// By name: the programs and files that the reader supplies, and where the run had them.
+    pub needed: BTreeMap<String, String>,
+}
+
+impl Cluster {
+    /// `None` if the nodes have no ports, or reach each other through whitewater's proxies.
+    pub fn of(run: &RunDir, manifest: &Manifest) -> Option<Cluster> {
+        let starts = Start::all(run).ok()?;
+        let hosts = starts.iter().filter_map(|it| it.address.rsplit_once(':')).map(|(ip, _)| ip);
+        let has_hosts = BTreeSet::from_iter(hosts).len() == manifest.nodes.len();
+        has_hosts.then_some(Cluster { starts, needed: BTreeMap::new() })
+    }
+
+    /// Notes a program, and returns its name.
+    pub fn need<'a>(&mut self, program: &'a str) -> &'a str {
+        let name = program.rsplit('/').next().unwrap_or(program);
+        let is_on_host = program.starts_with('/') && !program.contains("/.cache/");
+        self.needed
+            .entry(name.to_owned())
+            .or_insert_with(|| if is_on_host { program } else { "" }.to_owned());
+        name
+    }
+
+    /// Starts an incarnation. Its command is repeated only if it has changed.
+    pub fn start(&mut self, node: &str, incarnation: u32, is_wiped: bool) -> String {
+        let name = format!("run_{node}");
+        let before = incarnation.checked_sub(1).map(|it| self.body(node, it));
+        let body = Some(self.body(node, incarnation)).filter(|it| Some(it) != before.as_ref());
+        let definition = body.map(|it| function(&name, &it)).unwrap_or_default();
+        format!("{definition}start {node} {name}{}\n", if is_wiped { " empty" } else { "" })
+    }
+
+    fn body(&mut self, node: &str, incarnation: u32) -> String {
+        let start = self
+            .starts
+            .iter()
+            .rfind(|it| it.node.as_str() == node && it.incarnation <= incarnation);
+        let Some(Start { files, env, init, command, .. }) = start else { return "false".into() };
+
+        // A server may rewrite its own configuration.
+        let first = self.starts.iter().find(|it| it.node.as_str() == node && incarnation > 0);
+        let of_file = |(path, text): (&std::path::PathBuf, &String)| {
+            let is_unchanged = first.is_none_or(|it| it.files.get(path) == Some(text));
+            let path = quoted(&path.to_string_lossy()).into_owned();
+            let guard = if is_unchanged { format!("[ -e {path} ] || ") } else { String::new() };
+            guard + &write(&path, text)
+        };
+        let mut lines = Vec::from_iter(files.iter().map(of_file));
+        lines.extend(
+            env.iter()
+                .filter(|(name, _)| *name != "PATH")
+                .map(|(name, value)| words(["export", &format!("{name}={value}")])),
+        );
+
+        let commands = init.iter().map(|it| ("", it.clone())).chain([("exec ", command.clone())]);
+        for (prefix, argv) in Vec::from_iter(commands) {
+            let Some((program, args)) = argv.split_first() else { continue };
+            let program =
+                if program.starts_with(NODE_FOLDER) { program } else { self.need(program) };
+            lines.push(
+                prefix.to_owned()
+                    + &words([program].into_iter().chain(args.iter().map(String::as_str))),
+            );
+        }
+        lines.join("\n")
+    }
+
+    /// Makes the paths of the steps relative to the script's directories. Returns the steps, and the
+    /// commands that prepare them.
+    pub fn prepare(
+        &mut self,
+        run: &RunDir,
+        manifest: &Manifest,
+        mut steps: String,
+    ) -> (String, String) {
+        let mut lines = Vec::new();
+        for UserFile { path, original, text } in user_files(run, manifest, &steps) {
+            let (name, own) =
+                (path.rsplit('/').next().unwrap_or(&path), format!("\"$files\"/{}", quoted(&path)));
+            let Some(text) = text else {
+                self.needed.insert(path.clone(), original);
+                continue;
+            };
+            lines.extend([write(&own, &text), format!("chmod +x {own}")]);
+            if self.needed.remove(name).is_some() && name != path {
+                lines.push(format!("ln -s {own} \"$files\""));
+            }
+        }
+
+        let cached = regex_lite::Regex::new(&format!(r"({CACHED})([\w.+-]+)")).expect("a constant");
+        for found in cached.captures_iter(&steps.clone()) {
+            self.need(&found[2]);
+            steps = with_variable(&steps, found[1].trim_end_matches('/'), "files");
+        }
+
+        // In real time, the nodes' directories were in the run's, which may have moved since.
+        let folders = format!(r#"/[^\s'"=:,]*/{}/nodes/\w+"#, regex_lite::escape(&manifest.id));
+        let folders = regex_lite::Regex::new(&folders).expect("the id is escaped");
+        steps = with_variable(&folders.replace_all(&steps, NODE_FOLDER), NODE_FOLDER, "node_dir");
+        for bundle in manifest
+            .internal
+            .inputs
+            .iter()
+            .flat_map(|it| &it.bundles)
+            .filter(|it| Path::new(&it.root).parent().is_some())
+        {
+            steps = with_variable(&steps, &bundle.root, "files");
+        }
+
+        lines.extend(self.needed.iter().map(|(name, path)| {
+            words(["need", name, path].into_iter().filter(|it| !it.is_empty()))
+        }));
+        for start in self.starts.iter().filter(|it| it.incarnation == 0) {
+            let (ip, port) = start.address.rsplit_once(':').unwrap_or_default();
+            lines.push(words([
+                "add_node",
+                start.node.as_str(),
+                &manifest.label(&start.node),
+                ip,
+                port,
+            ]));
+        }
+        (steps, lines.join("\n"))
+    }
+}
+
+/// The command that writes a file, whose path is quoted.
+fn write(path: &str, text: &str) -> String {
+    format!(
+        "write {path}{}",
+        String::from_iter(text.lines().map(|it| format!(" \\\n  {}", quoted(it))))
+    )
+}

@@ -1,0 +1,305 @@
+# The rest is the same in every such script.
+
+finish() { # exit-code message
+  printf '\n%s\n' "$2"
+  echo "$1" >"$work/verdict"
+  exit "$1"
+}
+
+# Notes why this run cannot stand for the recorded one. Steps in the background use files for that.
+stray() { echo "$1" >>"$work/strayed"; }
+
+write() { # path line...
+  mkdir -p "$(dirname "$1")"
+  printf '%s\n' "${@:2}" >"$1"
+}
+
+need() { # name [original-path]
+  local path
+  for path in "$origin/$1" "$(type -P "${1##*/}")" "${2:-}"; do
+    [ -f "$path" ] || [[ $path == "${2:-}" && -d $path ]] || continue
+    echo "using $path"
+    mkdir -p "$(dirname "$files/$1")"
+    ln -s "$path" "$files/$1"
+    return
+  done
+  finish 2 "SETUP FAILED: put $1, or a link of that name, into the current directory or on PATH"
+}
+
+select_node() {
+  export node=$1 number=${1#n} ip=${ips[$1]} host=${names[$1]} node_dir=$work/$1
+}
+
+# Gives a server its own network namespace, with a route through this one.
+add_node() { # node name address port
+  nodes+=("$1") names[$1]=$2 ips[$1]=$3 ports[$1]=$4
+  mkdir -p "$work/$1/data"
+  echo "$3 $1 $2" >>"$work/hosts"
+  if [[ $3 == 127.* ]]; then spaces[$1]=1 && return; fi
+
+  unshare --net --uts sleep infinity &
+  spaces[$1]=$!
+  while [ "/proc/$!/ns/net" -ef /proc/1/ns/net ]; do sleep 0.01; done
+  ip link add name "$1" type veth peer name eth0 netns $!
+  ip link set dev "$1" up
+  ip route add "$3" dev "$1"
+  nsenter --target $! --net --uts sh -ec 'hostname "$0"; ip link set lo up; ip link set eth0 up
+    ip address add "$1/32" dev eth0; ip route add default via 10.77.0.250 dev eth0 onlink' "$2" "$3"
+}
+
+# Replaces this shell by a function in the selected node. Some servers refuse to run as root.
+enter() {
+  local user=()
+  [ "$port" -lt 1024 ] || user=(unshare --map-user=65534 --map-group=65534)
+  export -f "${1?}"
+  cd "$node_dir" && exec nsenter --target "$space" --net --uts "${user[@]}" bash -ec "$1"
+}
+
+start() { # node function [empty]
+  stop "$1"
+  select_node "$1"
+  [ -z "${3:-}" ] || find "$node_dir/data" -mindepth 1 -delete
+  export -f "${2?}"
+  space=${spaces[$1]} port=${ports[$1]} setsid env --default-signal bash -c "enter $2" >>"$node_dir/log" 2>&1 &
+  pids[$1]=$! grace[$1]=0
+}
+
+await_ports() {
+  local end=$((SECONDS + 60)) it
+  for it in "$@"; do
+    until (: <>"/dev/tcp/${ips[$it]}/${ports[$it]}") 2>/dev/null; do
+      if ((SECONDS > end)) || ! is_up "$it"; then finish 2 "SETUP FAILED: $it does not listen: $(tail -n 5 "$work/$it/log")"; fi
+      sleep 0.1
+    done
+  done
+  last_step=${EPOCHREALTIME//[.,]/}
+}
+
+is_up() { [ -n "${pids[$1]:-}" ] && kill -0 "${pids[$1]}" 2>/dev/null; }
+
+signal() { if is_up "$2"; then kill "-$1" -- "-${pids[$2]}"; fi; }
+
+terminate() { if is_up "$2"; then kill "-$1" "${pids[$2]}" && grace[$2]=$((SECONDS + 30)); fi; }
+
+stop() {
+  while is_up "$1" && ((SECONDS < grace[$1])); do sleep 0.05; done
+  look_for_crash
+  if is_up "$1"; then
+    { kill -KILL -- "-${pids[$1]}" "${pids[$1]}"; wait "${pids[$1]}"; } 2>/dev/null
+    while kill -0 -- "-${pids[$1]}" 2>/dev/null; do sleep 0.02; done
+  fi
+  pids[$1]=
+}
+
+link() { # add|del fault from to
+  ip rule "$1" priority $((100 + $2)) from "${ips[$3]}" to "${ips[$4]}" blackhole || stray "a partition failed"
+}
+
+look_for_crash() {
+  local it status
+  for it in "${nodes[@]}"; do
+    if [ -n "${alarm:-}" ] && grep -saF -m 1 -e "$alarm" "$work/$it/log"; then finish 1 "REPRODUCED: $it has logged this"; fi
+    if ((BASH_SUBSHELL)) || [ -z "${pids[$it]:-}" ] || is_up "$it"; then continue; fi
+
+    wait "${pids[$it]}"
+    status=$?
+    pids[$it]=
+    ((status != 0 && status != 143)) || continue
+    tail -n 10 "$work/$it/log"
+    if [ -n "${crash:-}" ] && grep -qaF -e "$crash" "$work/$it/log" || [ "$status" = "${crash_status:-}" ]; then
+      finish 1 "REPRODUCED: $it has exited with status $status"
+    fi
+    stray "$it has exited with status $status"
+  done
+}
+
+step() { # milliseconds-since-the-last-step title
+  local left=$(($1 * 1000 + last_step - ${EPOCHREALTIME//[.,]/}))
+  ((left <= 0)) || sleep "${left}e-6"
+  last_step=${EPOCHREALTIME//[.,]/}
+  look_for_crash
+  title=${2%%.*}
+  printf '\n%s\n' "$2"
+}
+
+curl() { command curl -sSL --noproxy '*' --fail-with-body "$@"; }
+
+shows() { [ -n "$1" ] && grep -qaP -e "$1" <<<"$reply"$'\n'"exit $status"; }
+
+is_unavailable() { shows "(?i:connection refused)|^curl: \(7\)${unavailable:+|$unavailable}"; }
+
+# Runs `request` for the selected node, and returns whether it succeeded.
+attempt() {
+  export -f request
+  reply=$(space=${spaces[$node]} port=${ports[$node]} timeout -k 1 15 bash -c "${inside:+enter} request" 2>&1 </dev/null)
+  status=$?
+  if is_unavailable || shows "${refused:-}" || shows "${absent:-}"; then return 1; fi
+  shows "${missing:-}" || { ((status == 0)) && shows "${ok:-.}" && ! shows "${error:-}"; }
+}
+
+# Sends `request`, and compares the reply with that of the recorded run. The roles are:
+#   any       its result does not matter
+#   once      it must succeed
+#   until     it is repeated until it succeeds
+#   same      its reply must be the recorded one, or else the later replies prove nothing
+#   evidence  the recorded reply is the failure
+#   outage    the failure is that it never succeeds
+send() { # role node recorded-reply [filter...]
+  local end=$((SECONDS + patience)) turn=0 result=ok expected=ok
+  if [ "$1" != outage ] && reply=$3 status=0 is_unavailable; then echo "skipped: it was refused" && return; fi
+  [[ $3 != 'FAILED: '* ]] || expected=failed
+
+  select_node "$2"
+  until attempt; do
+    look_for_crash
+    if ((SECONDS > end)) || ! may_repeat "$1" "$expected"; then result=failed && break; fi
+    if is_unavailable && [ -z "${pinned:-}" ]; then select_node "${nodes[turn++ % ${#nodes[@]}]}"; fi
+    sleep 0.2
+  done
+  printf 'recorded: %.2000s\ngot:      %.2000s\n' "$3" "$reply" | tr -d '\000-\010\013-\037'
+
+  if [ "$result" = ok ]; then touch "$work/served"; fi
+  case $1:$expected:$result in
+    any:*) ;;
+    outage:*:ok) touch "$work/differs" ;;
+    outage:*) touch "$work/outage" && conclude ;;
+    *:ok:failed)
+      stray "step $title has failed"
+      [ -e "$work/served" ] || finish 2 "SETUP FAILED: no request succeeds"
+      ;;
+    same:* | evidence:*) compare "$1" "$(facts_of "$expected" "$3" "${@:4}")" "$(facts_of "$result" "$(extract)" "${@:4}")" ;;
+  esac
+}
+
+may_repeat() { # role expected
+  case $1:$2 in
+    until:* | outage:*) true ;;
+    any:* | *:failed) false ;;
+    *) is_unavailable || [ ! -e "$work/served" ] ;;
+  esac
+}
+
+extract() {
+  if shows "${missing:-}"; then return; fi
+  if [ -z "${value:-}" ]; then printf '%s\n' "$reply" && return; fi
+  query "$value" || stray "the reply of step $title cannot be read"
+}
+
+# Applies a jq filter to the reply. `field` reads JSON, or else a list of lines.
+query() {
+  jq -Rrsc 'def field($path; $ignored; $unordered):
+    def is_at($p): any(.[]; if type == "string" then . == $p[-1]
+      else length == ($p | length) and ([., $p] | transpose | all(.[0] == "#" or .[0] == .[1])) end);
+    def line: . as $line | try fromjson catch ($line | (capture("^[ -]*(?<k>[A-Za-z_][\\w .-]{0,60}?) *[:=] ?(?<v>.*)") | {(.k): .v})
+      // if test("\t") then split("\t") else . end);
+    def kept($p): if $ignored | is_at($p) then null
+      elif type == "object" then with_entries(.key as $k | select($ignored | is_at($p + [$k]) | not) | .value |= kept($p + [$k]))
+      elif type == "array" then [to_entries[] | "\(.key)" as $k | .value | kept($p + [$k]) | select(. != {})]
+        | if $unordered | is_at($p) then sort_by(tojson) else . end
+      else . end;
+    . as $reply | ([fromjson?] + [$reply | split("\n") | map(select(test("\\S")) | line)])[0] | kept([])
+    | reduce $path[] as $k (.; if type == "array" then .[$k | tonumber] elif type == "object" then .[$k] else . end)
+    | walk(if type == "object" then to_entries | sort_by(.key) | from_entries else . end) | tojson;
+    '"$1" <<<"$reply"
+}
+
+save() { export "$1=$(query "$2")"; }
+
+facts_of() { # result reply filter...
+  echo "$1"
+  [ "$1" = failed ] || "${@:3}" <<<"$2" || stray "the reply of step $title cannot be read"
+}
+
+# Prints those of these values that its input has.
+values() { grep -awoFf <(printf '%s\n' "$@") | sort -u; }
+
+compare() { # role recorded got
+  if [ "$2" = "$3" ]; then
+    [ "$1" != evidence ] || touch "$work/same"
+    return
+  fi
+  diff <(echo "$2") <(echo "$3")
+  if [ "$1" = evidence ]; then touch "$work/differs"; else stray "step $title has another reply"; fi
+}
+
+# A stream, such as a watch, prints into a file until it is closed.
+open_stream() {
+  export -f request
+  setsid bash -c request >"$work/stream$1" 2>&1 </dev/null &
+  echo $! >"$work/stream$1.pid"
+  disown
+  sleep 0.3
+}
+
+close_stream() {
+  sleep 1
+  kill -- "-$(<"$work/stream$1.pid")" 2>/dev/null
+  cat "$work/stream$1"
+}
+
+# Reads a field of a node's state. The second reading has five seconds to agree with the first.
+read_field() { # node recorded-value filter
+  local field end=$((SECONDS + 5))
+  select_node "$1"
+  while
+    attempt
+    if is_unavailable || ((status >= 124)) || ! field=$(query "$3"); then finish 3 "UNDECIDED: $1 cannot be read: $reply"; fi
+    [ "$field" != "${first_field-$field}" ] && ((SECONDS < end))
+  do sleep 0.5; done
+  printf 'recorded: %s\ngot:      %s\n' "$2" "$field"
+
+  if [ -z "${first_field+set}" ]; then first_field=$field && return; fi
+  if [ "$field" = "$first_field" ]; then touch "$work/differs"; else touch "$work/same"; fi
+}
+
+conclude() {
+  ((${#pending[@]} == 0)) || wait "${pending[@]}"
+  [ -z "${crash:-}${crash_status:-}${alarm:-}" ] || { sleep 3 && touch "$work/differs"; }
+  look_for_crash
+  printf '\nExpected: %s\nRecorded: %s\n' "$should" "$finding"
+
+  [ -e "$work/served" ] || [ ! -e "$work/outage" ] || finish 2 "SETUP FAILED: no request succeeds"
+  [ ! -e "$work/strayed" ] || finish 3 "UNDECIDED: $(head -n 1 "$work/strayed")"
+  [ ! -e "$work/outage" ] || finish 1 "REPRODUCED: the last request has not succeeded for $patience s"
+  if [ -e "$work/differs" ]; then
+    [ -z "${is_partial:-}" ] || finish 3 "UNDECIDED: not reproduced, but see the top of this script"
+    finish 0 "NOT REPRODUCED: these steps did not give the recorded failure"
+  fi
+  [ ! -e "$work/same" ] || finish 1 "REPRODUCED: the replies show the recorded failure"
+  finish 3 "UNDECIDED: no reply shows this failure, so read the logs"
+}
+
+# All processes live in a PID namespace, which the kernel empties when this script ends.
+if [ "${1:-}" != --inside ]; then
+  work=$(mktemp -d "${TMPDIR:-/tmp}/reproduction.XXXXXX") || exit 2
+  echo "The servers' data and logs are in $work"
+  setpriv --pdeathsig KILL unshare --map-root-user --net --uts --pid --mount-proc --kill-child \
+    bash "$0" --inside "$(realpath "$work")" &
+  trap 'kill -KILL $!; exit 130' INT TERM
+  wait
+  [ -s "$work/verdict" ] || { echo "SETUP FAILED: see above; if user namespaces are restricted, use sudo" && exit 2; }
+  exit "$(<"$work/verdict")"
+fi
+
+[ $$ = 1 ] || exit 2
+declare -A names ips ports spaces pids grace
+nodes=() pending=() origin=$PWD title=0
+export work=$2 files=$2/files PATH=$PATH:/usr/sbin:/sbin
+export -f curl close_stream enter write
+unset {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY
+
+set -e
+for name in "${secrets[@]}"; do [ -n "${!name:-}" ] || finish 2 "SETUP FAILED: set the variable $name"; done
+mkdir "$files"
+echo '127.0.0.1 localhost' >"$work/hosts"
+mount --bind "$work/hosts" /etc/hosts
+ip link set lo up
+ip address add 10.77.0.250/32 dev lo
+echo 1 >/proc/sys/net/ipv4/ip_forward
+prepare
+PATH=$files:$PATH
+cd "$files"
+set +e
+
+steps
+conclude

@@ -1,0 +1,97 @@
+//! Puts variables in place of paths and secrets, in shell code that is already quoted.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use crate::manifest::OMITTED;
+use crate::secrets::Secrets;
+
+/// Replaces these ranges, which are in order, by the values of variables.
+fn spliced(code: &str, places: impl IntoIterator<Item = (Range<usize>, String)>) -> String {
+    let (mut places, mut out) = (places.into_iter().peekable(), String::new());
+    // The text that has opened the current quotation or comment.
+    let (mut open, mut is_escaped, mut resume) = ("", false, 0);
+
+    for (at, char) in code.char_indices() {
+        if let Some((range, name)) = places.next_if(|(range, _)| range.start <= at) {
+            resume = range.end;
+            out += &match open {
+                "" => format!("\"${name}\""),
+                "\"" | "#" => format!("${{{name}}}"),
+                _ => format!("'\"${name}\"{open}"),
+            };
+        }
+        if at < resume {
+            continue;
+        }
+
+        match (open, char) {
+            _ if std::mem::take(&mut is_escaped) => {}
+            ("" | "\"" | "$'", '\\') => is_escaped = true,
+            ("", '\'') => open = if out.ends_with('$') { "$'" } else { "'" },
+            ("", '"') => open = "\"",
+            ("", '#') if out.is_empty() || out.ends_with([' ', '\n']) => open = "#",
+            ("'" | "$'", '\'') | ("\"", '"') | ("#", '\n') => open = "",
+            _ => {}
+        }
+        out.push(char);
+    }
+    out
+}
+
+/// Replaces a text, unless it is only a part of a file name.
+pub fn with_variable(code: &str, text: &str, name: &str) -> String {
+    let is_in_name = |it: char| it.is_alphanumeric() || "_-.".contains(it);
+    let is_whole = |it: &Range<usize>| {
+        !text.starts_with('/')
+            || !code[it.end..].starts_with(is_in_name) && !code[..it.start].ends_with(is_in_name)
+    };
+    let found = code.match_indices(text).map(|(at, _)| at..at + text.len());
+    spliced(code, found.filter(is_whole).map(|it| (it, name.to_owned())))
+}
+
+fn variable_for(name: &str) -> String {
+    let words = name.split(|it: char| !it.is_ascii_alphanumeric()).filter(|it| !it.is_empty());
+    format!("SECRET_{}", Vec::from_iter(words).join("_").to_uppercase())
+}
+
+/// The code without secrets, and the variables that must supply them.
+pub fn without_secrets(code: &str, secrets: &Secrets) -> (String, BTreeSet<String>) {
+    let (mut code, mut needed) = (code.to_owned(), BTreeSet::new());
+    let all = secrets.by_value();
+    for (names, mask) in &all {
+        let (found, variable) = (mask.find(code.as_bytes()), variable_for(names[0]));
+        needed.extend(found.first().map(|_| variable.clone()));
+        code = spliced(&code, found.into_iter().map(|it| (it, variable.clone())));
+    }
+
+    // The records of starts and the headers of requests have already lost their values.
+    code = secrets.mask().text(&code).replace(": VALUE'", &format!(": {OMITTED}'"));
+    let named = |(at, _): (usize, _)| {
+        let words = code[..at].rsplit(|it: char| !it.is_alphanumeric() && !"_-.".contains(it));
+        let own = variable_for(words.into_iter().find(|it| !it.is_empty()).unwrap_or_default());
+        let known = all.iter().find(|(names, _)| names.iter().any(|it| variable_for(it) == own));
+        (at..at + OMITTED.len(), known.map_or(own, |(names, _)| variable_for(names[0])))
+    };
+    let places = Vec::from_iter(code.match_indices(OMITTED).map(named));
+    needed.extend(places.iter().map(|(_, name)| name.clone()));
+    (spliced(&code, places), needed)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use crate::host::shell::quoted;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(20))]
+        #[test]
+        fn bash_reads_back_any_text_around_a_variable(words in prop::collection::vec("[@a'\"\\\\$#` \n]{0,8}", 30)) {
+            let code = String::from_iter(words.iter().map(|it| format!("printf '%s|' {} # it's\n", quoted(it))));
+            let mut bash = std::process::Command::new("bash");
+            let printed = bash.args(["-c", &super::with_variable(&code, "@", "v")]).env("v", "' *").output().unwrap();
+            prop_assert_eq!(String::from_utf8(printed.stdout).unwrap(), words.join("|").replace('@', "' *") + "|");
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! The script of a bug report tells a faulty server from a fixed one, and both from a missing one.
+
+use std::process::Command;
+
+use results::exit_code::{VALID, VIOLATION};
+
+use crate::hangs::{API, REGISTER, run, shelf};
+use crate::own_networks::allows_with;
+use crate::scene::Scene;
+
+const SECRET: &str = "tok-81c5e0a9d2";
+
+/// Records a failure, and returns its script.
+fn export(scene: &Scene, flags: &str, flaw: &str) -> Option<String> {
+    ["curl", "jq", "ip", "unshare"]
+        .iter()
+        .all(|it| allows_with(scene, "traced-programs", Some(it)))
+        .then_some(())?;
+    run(scene, flags, flaw, VIOLATION);
+    scene.whitewater("export out/latest --format issue --budget 0s --out bug.md").expect(VALID);
+    std::fs::read_to_string(scene.path("bug.sh")).unwrap().into()
+}
+
+fn expect(scene: &Scene, script: &str, secret: &str, code: u8) {
+    let mut bash = Command::new("bash");
+    bash.arg(scene.file("it's.sh", script));
+    let directory = scene.path("").display().to_string();
+    scene
+        .spawn(bash, "", &[("SECRET_API_TOKEN", secret), ("TMPDIR", &directory)])
+        .finish()
+        .expect(code);
+    scene.wait_nothing_left();
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_divergence_recurs_only_with_the_faulty_server_and_its_secret() {
+    let Some(scene) = shelf("script-state") else { return };
+    let Some(script) = export(&scene, &format!("{API} --env API_TOKEN={SECRET}"), "drops-tags")
+    else {
+        return;
+    };
+    assert!(!script.contains(SECRET));
+
+    expect(&scene, &script, SECRET, 1);
+    expect(&scene, &script.replace("drops-tags", "none"), SECRET, 0);
+    expect(&scene, &script, "", 2);
+    std::fs::remove_file(scene.path("shelf")).unwrap();
+    expect(&scene, &script, SECRET, 2);
+
+    scene.file("bug.sh", "mine");
+    scene.whitewater("export out/latest --format issue --budget 0s --out bug.md").expect(VALID);
+    assert_eq!(std::fs::read_to_string(scene.path("bug.sh")).unwrap(), "mine");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_lost_write_recurs_and_an_impossible_step_prevents_a_pass() {
+    let Some(scene) = shelf("script-replies") else { return };
+    let flags = format!("lost.toml {REGISTER} --option victim=all");
+    let steps = "op = [{ client = 0, at = '0s', f = 'write', key = 'k', value = 7 }, { client = 0, at = '2s', f = 'read', key = 'k' }]
+        [[fault]]\nkind = 'kill-all'\nat = '1s'\nfor = '100ms'\n";
+
+    for (more, fixed) in
+        [("", 0), ("[[fault]]\nkind = 'clock-jump'\nat = '500ms'\nfor = '100ms'", 3)]
+    {
+        scene.file("lost.toml", format!("disk = 'real'\n{steps}{more}"));
+        let Some(script) = export(&scene, &flags, "forgets") else { return };
+        let page = std::fs::read_to_string(scene.path("bug.md")).unwrap();
+        assert_eq!(
+            [script.contains("CANNOT BE DONE"), page.contains("cannot be done")],
+            [fixed == 3; 2]
+        );
+
+        expect(&scene, &script, "", 1);
+        expect(&scene, &script.replace("forgets", "none"), "", fixed);
+    }
+}
