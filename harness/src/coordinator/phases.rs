@@ -126,7 +126,12 @@ impl Coordinator {
         let episode = director.and_then(|it| it.next_wakeup(now));
         let rounds = self.rounds.as_ref().and_then(|it| it.next_wakeup(now));
 
-        [phase, faults, operator, clients, arming, versioned, episode, rounds]
+        let roll_call = self
+            .roll_call
+            .as_ref()
+            .filter(|_| faults_may_act)
+            .and_then(|it| it.next_wakeup(now, self.silence.as_ref()?));
+        [phase, faults, operator, clients, arming, versioned, episode, rounds, roll_call]
             .into_iter()
             .flatten()
             .min()

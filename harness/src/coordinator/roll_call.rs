@@ -12,6 +12,7 @@ use serde_json::json;
 use super::event::{Action, Invoke, Nanos, nanos};
 use super::plan::Plan;
 use super::replicas::{LOCAL_READ, Reader};
+use super::silence::Account;
 use crate::programs::runner::Request;
 
 /// The least time between two reads.
@@ -32,6 +33,11 @@ impl RollCall {
             request: commands.map(|commands| Request::Send { commands, fence: None }.into()),
             next_at: 0,
         })
+    }
+
+    pub fn next_wakeup(&self, now: Nanos, account: &Account) -> Option<Nanos> {
+        let own = self.reader.deadline().or(account.doubtful().map(|_| self.next_at));
+        own.filter(|at| *at > now).into_iter().chain(account.next_doubt(now)).min()
     }
 
     pub fn can_ask(&self) -> bool {

@@ -116,6 +116,12 @@ struct NodeAccount {
 }
 
 impl NodeAccount {
+    fn doubtful_at(&self, is_virtual: bool) -> Option<Nanos> {
+        let since =
+            self.owes_since.filter(|_| self.has_started)?.max(self.disturbed_at.unwrap_or(0));
+        Some(since + if is_virtual { HESITATION } else { REAL_HESITATION })
+    }
+
     fn clear_doubt(&mut self) {
         (self.owes_since, self.is_doubtful) = (None, false);
     }
@@ -230,10 +236,9 @@ impl Account {
             self.turns = if self.turns < TURNS_MIN { 0 } else { TURNS_MIN };
         }
 
-        let hesitation = if self.is_virtual { HESITATION } else { REAL_HESITATION };
-        for node in self.nodes.iter_mut().filter(|it| it.has_started && it.owes_since.is_some()) {
-            node.is_doubtful |=
-                node.owes_since.max(node.disturbed_at) <= now.checked_sub(hesitation);
+        // A later fault does not clear a doubt, because a healthy node has answered by then.
+        for node in &mut self.nodes {
+            node.is_doubtful |= node.doubtful_at(self.is_virtual).is_some_and(|at| at <= now);
         }
 
         match event {
@@ -440,6 +445,14 @@ impl Account {
     /// A node that is slow to answer. Only a local read can tell whether it waits for its peers.
     pub fn doubtful(&self) -> Option<&NodeId> {
         Some(&self.ids[self.nodes.iter().position(|it| it.is_doubtful)?])
+    }
+
+    pub fn next_doubt(&self, now: Nanos) -> Option<Nanos> {
+        self.nodes
+            .iter()
+            .filter_map(|it| it.doubtful_at(self.is_virtual))
+            .filter(|at| *at > now)
+            .min()
     }
 
     /// A node that may hang now, and that a restart would cure.

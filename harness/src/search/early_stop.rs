@@ -10,6 +10,8 @@ use tokio::sync::mpsc;
 use crate::coordinator::Snapshot;
 use crate::driver::Watcher;
 use crate::judge;
+use crate::judge::causes::recurs;
+use crate::judge::finding::Finding;
 use crate::judge::signature::Signature;
 
 /// The interval between checks, as a multiple of the last check's duration.
@@ -37,6 +39,8 @@ pub struct EarlyStop<'a> {
     phase: &'static str,
     /// Whether the records have shown the failure.
     pub has_found: bool,
+    /// If present, the failure must be its recurrence.
+    pub original: Option<&'a Finding>,
 }
 
 impl<'a> EarlyStop<'a> {
@@ -55,6 +59,7 @@ impl<'a> EarlyStop<'a> {
             next_check,
             phase: "running",
             has_found: false,
+            original: None,
         }
     }
 }
@@ -77,7 +82,10 @@ impl Watcher for EarlyStop<'_> {
             self.phase = snapshot.phase;
             let options = judge::Options { limits: Some(BUDGET), ..judge::Options::default() };
             let verdict = judge::run_dir(run, options);
-            self.has_found = verdict.is_ok_and(|it| failure.find(&it).is_some());
+            self.has_found = verdict.is_ok_and(|it| {
+                failure.find(&it).is_some()
+                    && self.original.is_none_or(|original| recurs(original, &it))
+            });
             self.next_check = Instant::now() + began.elapsed() * INTERVAL_FACTOR;
         }
 

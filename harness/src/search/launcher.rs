@@ -155,6 +155,7 @@ impl<'a> Launcher<'a> {
             || (self.should_stop)() || self.question.is_some_and(|it| (it.is_cancelled)());
         let mut watcher =
             EarlyStop::new(question.map(|it| it.failure), &should_stop, interrupt.clone());
+        watcher.original = self.original;
         let finished =
             self.runtime.block_on(prepared.run(seed, self.out, interrupts, &mut watcher)).ok()?;
 

@@ -23,9 +23,11 @@ const ELLIPSES: [&str; 3] = ["…", " …", "..."];
 const CUT_BYTES_MIN: usize = 12;
 const ENDS: &[u8] = b"\n\"'`]<";
 /// What may stand between a name and its value.
-const SEPARATORS: [&str; 11] = [" ", "\t", "=", ":", ",", "\"", "'", "\\", ">", "&quot;", "&apos;"];
+const SEPARATORS: [&str; 12] =
+    [" ", r"\x09", "\t", "=", ":", ",", "\"", "'", "\\", ">", "&quot;", "&apos;"];
 
-const ESCAPES: [fn(&str) -> String; 8] = [
+const ESCAPES: [fn(&str) -> String; 9] = [
+    |text| text.replace('\\', r"\\").replace('\'', r"\'"),
     |text| unquoted(&serde_json::Value::from(text).to_string()),
     |text| unquoted(&format!("{text:?}")),
     |text| text.replace('<', r"\u003c"),

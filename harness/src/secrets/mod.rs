@@ -45,6 +45,12 @@ struct Secret {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Secrets(BTreeSet<Secret>);
 
+pub struct SecretValue<'a> {
+    pub value: &'a str,
+    pub names: Vec<&'a str>,
+    pub mask: Mask,
+}
+
 impl Secrets {
     /// None are found if the manifest is unreadable.
     pub fn of_run(run: &RunDir) -> Secrets {
@@ -98,13 +104,17 @@ impl Secrets {
         (!shown.is_empty()).then(|| shown.join(", ") + more)
     }
 
-    /// The names and the mask of each value, the longest first.
-    pub fn by_value(&self) -> Vec<(Vec<&str>, Mask)> {
+    /// The distinct values, the longest first.
+    pub fn by_value(&self) -> Vec<SecretValue<'_>> {
         let mut all = Vec::from_iter(&self.0);
         all.sort_by_key(|it| (std::cmp::Reverse(it.value.len()), &it.value));
         let groups = all.chunk_by(|one, next| one.value == next.value);
         groups
-            .map(|all| (all.iter().map(|it| &*it.name).collect(), Mask::new(all.iter().copied())))
+            .map(|all| SecretValue {
+                value: &all[0].value,
+                names: all.iter().map(|it| &*it.name).collect(),
+                mask: Mask::new(all.iter().copied()),
+            })
             .collect()
     }
 

@@ -107,7 +107,7 @@ fn a_base_that_shows_nothing_excuses_nothing() {
         soak(
             &scene,
             &format!(
-                "test.toml --runs 1 --start-limit 3s --allow-doubts --binary new --base {base}"
+                "test.toml --runs 1 --start-limit 3s --shrink 10s --allow-doubts --binary new --base {base}"
             ),
             UNKNOWN,
         );

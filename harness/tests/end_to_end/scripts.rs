@@ -26,7 +26,7 @@ fn expect(scene: &Scene, script: &str, secret: &str, code: u8) {
     bash.arg(scene.file("it's.sh", script));
     let directory = scene.path("").display().to_string();
     scene
-        .spawn(bash, "", &[("SECRET_API_TOKEN", secret), ("TMPDIR", &directory)])
+        .spawn(bash, "", &[("SECRET_API_TOKEN", secret), ("TRIES", "1"), ("TMPDIR", &directory)])
         .finish()
         .expect(code);
     scene.wait_nothing_left();

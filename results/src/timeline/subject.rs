@@ -177,7 +177,9 @@ impl Subject {
             }
 
             let onset = onset.map_or(time, |it| it.min(time));
-            let (reason, revision, keys) = (check.reason.clone(), evidence.revision, finding.keys);
+            // The details of an assertion may name a key too.
+            let reason = format!("{} {}", check.reason, check.evidence["failures"][0]["details"]);
+            let (revision, keys) = (evidence.revision, finding.keys);
             all.push(Subject { nodes, time, onset, cited, keys, reason, revision });
         }
         all

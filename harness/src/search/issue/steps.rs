@@ -212,7 +212,10 @@ fn operations(run: &RunDir, manifest: &Manifest, subject: &Subject, limit: usize
     };
     let mut all =
         Vec::from_iter(Op::all(run).filter(|it| it.time() <= subject.time && is_step(it)));
-    if manifest.internal.states.is_some() {
+    // Any write may count towards a crash or a hang, so a shell script keeps the fences.
+    let keeps_fences =
+        |it: &crate::manifest::StateResults| limit > STEPS_MAX && it.divergence.is_none();
+    if manifest.internal.states.as_deref().is_some_and(|it| !keeps_fences(it)) {
         // Unless a script has it, a fence matters only as the write that the healed cluster does not accept.
         all.retain(|it| {
             let is_unaccepted = it.time() >= healed && it.completed["type"] != "ok";

@@ -19,6 +19,7 @@ const LAST_FAULTS: usize = 3;
 
 /// The operations that a finding may need. Each is a set of history lines.
 struct Circles {
+    /// Its own, or else the last on the objects that it names.
     cited: BTreeSet<u64>,
     /// With the writes that directly precede them, and with what created their objects.
     near: BTreeSet<u64>,
@@ -54,7 +55,7 @@ pub fn cuts(
     let everything = Vec::from_iter(all.iter().map(|it| it.scripted.clone()));
     // Alone, they lack the writes to which their positions refer.
     let has_positions = everything.iter().any(|it| it.position.is_some());
-    cited.retain(|_| !has_positions);
+    cited.retain(|_| !has_positions || subject.cited.is_empty());
     // A finding without an object, such as a crash, may need no operation.
     let first = Vec::from_iter(everything.first().filter(|_| touching.is_empty()).cloned());
 
@@ -104,7 +105,7 @@ fn of_operations(all: &[&Op], subject: &Subject) -> Circles {
         BTreeSet::from_iter(subject.cited.iter().filter(|it| it.is_read()).map(Op::request));
     let is_poll = |op: &Op| op.is_read() && requests.contains(&op.request());
     let is_write = |op: &Op| !op.is_read() && subject.is_touched_by(op);
-    let cited = lines(all.iter().filter(|it| subject.cites(it)));
+    let mut cited = lines(all.iter().filter(|it| subject.cites(it)));
     let touching = lines(all.iter().filter(|it| is_write(it) || is_poll(it)));
 
     // The latest write of each kind, as of each cited operation.
@@ -122,6 +123,10 @@ fn of_operations(all: &[&Op], subject: &Subject) -> Circles {
         near.extend(latest.values());
     }
     if subject.cited.is_empty() {
+        cited = with_creators(
+            all,
+            lines(all.iter().rev().filter(|it| subject.is_touched_by(it)).take(LAST_OPERATIONS)),
+        );
         near.extend(lines(
             all.iter().rev().filter(|it| it.time() <= subject.onset).take(LAST_OPERATIONS),
         ));

@@ -567,11 +567,10 @@ fn start_from_run(
 
     let is_over = || job.is_over(job.budget() / RESERVE_DIVISOR) || (job.launcher.should_stop)();
     // A user who names only a check accepts any of its failures.
+    let accepts_any = check.is_check() && !job.target.violated.contains(check);
     // An older version may have given the finding a coarser signature.
     let is_current = !manifest.quirks().no_silences;
-    let mut original = violated
-        .filter(|_| is_traced && is_current && !job.check.is_some_and(Signature::is_check))
-        .cloned();
+    let mut original = violated.filter(|_| is_traced && is_current && !accepts_any).cloned();
     let launcher = Launcher { should_stop: &is_over, original: original.as_ref(), ..job.launcher };
     let shrinker = Shrinker::new(&launcher, check, job.workers(), &is_over).on_progress(show);
     shrinker.report("cutting around the finding", &explicit::of_run(run, manifest).map_err(text)?);

@@ -101,7 +101,8 @@ impl Cluster {
                 continue;
             };
             lines.extend([write(&own, &text), format!("chmod +x {own}")]);
-            if self.needed.remove(name).is_some() && name != path {
+            self.needed.remove(&path);
+            if self.needed.remove(name).is_some() {
                 lines.push(format!("ln -s {own} \"$files\""));
             }
         }

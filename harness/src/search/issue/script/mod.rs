@@ -31,6 +31,8 @@ use requests::{Request, Requests, Role, Symptom, assignment, steps_of};
 
 /// The operations of a script.
 pub const OPERATIONS_MAX: usize = 1_000;
+/// Beyond the fences of the run.
+const OWN_FENCE: u64 = FIRST_FENCE + 90_000;
 const PAUSE_MAX_MS: u64 = 60_000;
 const PATIENCE_MIN_S: u64 = 20;
 const TITLE_CHARS: usize = 300;
@@ -39,7 +41,7 @@ const USAGE: &str = "\
 # whitewater wrote this script, which does not need it. It needs Linux with user namespaces, bash 5,
 # util-linux and iproute2, but no privileges. Its servers have a network of their own.
 # Exit code: 1 reproduced, 0 not reproduced, 2 the setup failed, 3 undecided.
-# Leaders and timing vary, so a failure that depends on them may need several runs.
+# Leaders and timing vary, so it tries up to five times, or as often as the variable TRIES says.
 ";
 
 #[derive(Debug, Default)]
@@ -87,7 +89,7 @@ impl Script {
             },
             can_tell: crash.is_some(),
             code: crash.map(|it| it + "\n").unwrap_or_default(),
-            streams: Vec::new(),
+            endings: BTreeMap::new(),
             mask: case.secrets.mask(),
             commands: 0,
             obstacles: obstacles.clone(),
@@ -175,8 +177,8 @@ struct Writer<'a> {
     mask: Mask,
     nemesis: Nemesis,
     code: String,
-    /// The requests that close the open streams.
-    streams: Vec<Request>,
+    /// The code that ends each stream and each request in the background, by its time and step.
+    endings: BTreeMap<(u64, usize), String>,
     /// The workload's requests that have a command.
     commands: usize,
     obstacles: BTreeSet<String>,
@@ -188,7 +190,14 @@ impl Writer<'_> {
     /// The nodes that take requests.
     fn servers(&self) -> Vec<String> {
         let of_ops = self.steps.ops.iter().filter_map(|it| it.completed["node"].as_str());
-        let all = of_ops.chain(self.case.subject.nodes.iter().map(|it| it.as_str()));
+        let all = of_ops.chain(
+            self.case
+                .manifest
+                .nodes
+                .iter()
+                .filter(|it| self.case.subject.nodes.contains(it))
+                .map(|it| it.as_str()),
+        );
         BTreeSet::from_iter(all).into_iter().map(str::to_owned).collect()
     }
 
@@ -196,8 +205,7 @@ impl Writer<'_> {
         let (Case { manifest, finding, expected, .. }, tool) = (self.case, &self.steps.tool);
         let factor = if self.requests.symptom == Symptom::Outage { 2 } else { 0 };
         let patience = (manifest.scenario.recovery_limit.0.as_secs() * factor).max(PATIENCE_MIN_S);
-        let reason =
-            truncate(finding.check.reason.split(". ").next().unwrap_or_default(), TITLE_CHARS);
+        let reason = truncate(&finding.check.reason, 3 * TITLE_CHARS);
         let settings =
             [("should", *expected), ("finding", &reason), ("patience", &patience.to_string())];
         self.code.extend(settings.map(|(name, value)| assignment(name, &self.shown(value)) + "\n"));
@@ -209,7 +217,7 @@ impl Writer<'_> {
         }
 
         if manifest.has_images() {
-            self.obstacles.insert("the files and variables of container images".into());
+            self.lose("the files and variables of container images");
         }
         if self.requests.client.is_some_and(|it| it.get(&["processes"]).is_some()) {
             self.lose("the further processes of a node");
@@ -244,20 +252,23 @@ impl Writer<'_> {
         let (mut last, mut is_set_up) = (0, false);
         for (number, step) in (1..).zip(&self.steps.all) {
             if step.time >= ready && !std::mem::replace(&mut is_set_up, true) {
-                self.fence(FIRST_FENCE + 1, Role::Until, &self.servers());
+                self.fence(OWN_FENCE + 1, Role::Until, &self.servers());
             }
-            self.close_streams(step.time);
+            // A reply in the instant of a heal may follow from it.
+            let is_event = matches!(step.act, Act::Fault(_) | Act::Start { .. } | Act::Nothing);
+            self.end_pending(step.time.saturating_sub(is_event.into()));
 
             let pause = ((step.time - std::mem::replace(&mut last, step.time)) / 1_000_000)
                 .min(PAUSE_MAX_MS);
-            let title = truncate(&self.shown(&step.text), TITLE_CHARS).replace(['`', '\\'], "");
+            let title = truncate(&self.shown(&step.text), TITLE_CHARS);
+            let title = title.replace(if title.contains('`') { '`' } else { '\\' }, "");
             self.code += &format!("\nstep {pause} {}\n", quoted(&format!("{number}. {title}")));
             self.take(step, number);
         }
 
-        self.close_streams(u64::MAX);
+        self.end_pending(u64::MAX);
         if self.requests.symptom == Symptom::Outage {
-            self.fence(FIRST_FENCE + 2, Role::Outage, &self.servers());
+            self.fence(OWN_FENCE + 2, Role::Outage, &self.servers());
         }
     }
 
@@ -277,7 +288,7 @@ impl Writer<'_> {
             Act::Setup(line) => Some(Request::new(Some(line.clone()), Role::Until, "n1")),
             Act::Call(call) => Some(self.requests.of_call(call)),
             Act::Command(op) => self.requests.of_command(op),
-            Act::Operation(op) => Some(self.requests.of_operation(op)),
+            Act::Operation(op) => self.requests.of_operation(op),
         };
         let Some(mut request) = request else { return };
         let is_operator = matches!(&step.act, Act::Call(call) if call.is_operator);
@@ -286,25 +297,40 @@ impl Writer<'_> {
         if let Some(line) = request.line.as_ref().and_then(|it| it.strip_suffix(" &")) {
             self.code += &format!("{}open_stream {number}\n", function("request", line));
             request.line = Some(format!("close_stream {number}"));
-            return self.streams.push(request);
+            let code = self.code_of(&request) + "\n";
+            self.endings.insert((request.until, number), code);
+            return;
         }
 
         // It may be waiting for the end of a fault.
-        let meanwhile = self.steps.all[number..].iter().take_while(|it| it.time < request.until);
+        let meanwhile = self.steps.all[number..].iter().take_while(|it| it.time <= request.until);
         let overlaps =
             meanwhile.into_iter().any(|it| matches!(it.act, Act::Fault(_) | Act::Start { .. }));
-        self.send(&request, overlaps && request.role != Role::Outage);
-        if let Act::Command(op) = &step.act {
-            self.save(op);
+        let saving = if let Act::Command(op) = &step.act { saving(op, number) } else { None }
+            .unwrap_or_default();
+        if overlaps && request.role != Role::Outage && request.line.is_some() {
+            let code = self.code_of(&request);
+            self.code += &format!("{code} &\npending{number}=$!\n");
+            self.endings
+                .insert((request.until, number), format!("wait \"$pending{number}\"\n{saving}"));
+        } else {
+            self.send(&request);
+            self.code += &saving;
         }
     }
 
-    fn send(&mut self, request: &Request, is_background: bool) {
+    fn send(&mut self, request: &Request) {
+        let code = self.code_of(request);
+        self.code += &(code + "\n");
+    }
+
+    /// Also notes what the request needs, and what it can show.
+    fn code_of(&mut self, request: &Request) -> String {
         let Some(line) = &request.line else {
             if !request.is_read || request.role != Role::Any {
                 self.lose("a request that no command makes");
             }
-            return;
+            return String::new();
         };
         if matches!(request.role, Role::Same | Role::Evidence) && request.recorded.contains('…') {
             self.lose("a reply that was too long to record");
@@ -313,32 +339,19 @@ impl Writer<'_> {
         let command =
             if line.starts_with("printf ") { line.rsplit(" | ").next() } else { Some(&**line) };
         let is_tool = |it: &&str| it.chars().all(|it| it.is_alphanumeric() || it == '-');
-        command.and_then(|it| it.split(' ').next()).filter(is_tool).map(|it| self.cluster.need(it));
+        let program = command.and_then(|it| it.split(' ').next());
+        program.filter(is_tool).map(|it| self.cluster.need(it));
+        program
+            .and_then(|it| it.strip_prefix("./"))
+            .map(|it| self.cluster.needed.entry(it.to_owned()).or_default());
+
         self.can_tell |= matches!(request.role, Role::Evidence | Role::Outage);
-        self.code += &(request.code() + if is_background { " &\npending+=($!)\n" } else { "\n" });
+        request.code()
     }
 
-    /// Keeps a value of the reply for later commands, since it may differ in each run.
-    fn save(&mut self, op: &Op) {
-        let (_, save) = Save::split(op.invoked["value"].as_str().unwrap_or_default());
-        let Some(Save { name, field }) =
-            save.filter(|_| op.completed["value"]["saved"].is_string())
-        else {
-            return;
-        };
-        let filter = match field.starts_with('/') {
-            true => field_filter(&api::Read::default(), field) + " | fromjson",
-            false => format!("first(splits(\"\\n\") | match({}).captures[0].string)", json!(field)),
-        };
-        self.code += &(words(["save", &slot_variable(name), &filter]) + "\n");
-    }
-
-    fn close_streams(&mut self, before: u64) {
-        for request in Vec::from_iter(
-            self.streams.extract_if(.., |it| it.until < before || before == u64::MAX),
-        ) {
-            self.send(&request, false);
-        }
+    fn end_pending(&mut self, until: u64) {
+        let due = self.endings.extract_if(.., |(time, _), _| *time <= until);
+        self.code.extend(due.map(|(_, code)| code));
     }
 
     /// In the workload `api`: writes a fence, and waits until these nodes show it.
@@ -347,16 +360,16 @@ impl Writer<'_> {
         let all = Vec::from_iter(self.requests.write_fence(fence, role).into_iter().chain(reads));
         if self.case.manifest.internal.states.is_some() {
             self.code += "\necho 'Waiting until the servers show a new write.'\n";
-            all.iter().for_each(|it| self.send(it, false));
+            all.iter().for_each(|it| self.send(it));
         }
     }
 
     fn read(&mut self, field: &DifferingField, side: usize) {
-        let (node, fence) = (field.nodes[side].as_str(), FIRST_FENCE + 3);
+        let (node, fence) = (field.nodes[side].as_str(), OWN_FENCE + 3);
         if side == 0 {
             self.fence(fence, Role::Until, &[]);
         }
-        self.requests.await_fence(fence, Role::Until, node).inspect(|it| self.send(it, false));
+        self.requests.await_fence(fence, Role::Until, node).inspect(|it| self.send(it));
 
         let api = self
             .requests
@@ -367,6 +380,8 @@ impl Writer<'_> {
             return;
         };
         self.code += &self.requests.of_text(&field.read, Role::Any, node).prelude();
+        self.code +=
+            if field.values.iter().any(|it| it.contains("refus")) { "may_refuse=1 " } else { "" };
         self.code += &(words([
             "read_field",
             node,
@@ -396,7 +411,7 @@ impl Writer<'_> {
         let body = function("steps", &format!("{partial}{steps}"))
             + "\n"
             + &function("prepare", &preparation);
-        let (body, variables) = variables::without_secrets(&body, secrets);
+        let (body, mut variables) = variables::without_secrets(&body, secrets);
 
         let list = |all: Vec<&str>| all.join(", ");
         let mut notes = vec![self.shown(title), String::new()];
@@ -412,6 +427,10 @@ impl Writer<'_> {
             "It takes these from the current directory or PATH: {}.",
             list(self.cluster.needed.keys().map(String::as_str).collect())
         ));
+        if manifest.has_images() {
+            notes.push("Its commands were meant for containers, and may change this host's files. Read them.".into());
+            variables.insert("RUN_ON_HOST".into());
+        }
         let variables = Vec::from_iter(variables.iter().map(String::as_str));
         notes.extend(
             (!variables.is_empty())
@@ -432,6 +451,17 @@ impl Writer<'_> {
 
 /// Quoted data may look like code, and the runtime calls functions and sets variables by name.
 const QUIET: &str = "SC1003,SC1111,SC1112,SC2016,SC2026,SC2154,SC2209,SC2317,SC2329";
+
+/// Keeps a value of a step's reply for later commands, since it may differ in each run.
+fn saving(op: &Op, number: usize) -> Option<String> {
+    let (_, save) = Save::split(op.invoked["value"].as_str()?);
+    let Save { name, field } = save.filter(|_| op.completed["value"]["saved"].is_string())?;
+    let filter = match field.starts_with('/') {
+        true => field_filter(&api::Read::default(), field) + " | fromjson",
+        false => format!("first(splits(\"\\n\") | match({}).captures[0].string)", json!(field)),
+    };
+    Some(words(["save", &number.to_string(), &slot_variable(name), &filter]) + "\n")
+}
 
 fn slot_variable(slot: &str) -> String {
     format!("saved_{}", slot.replace(|it: char| !it.is_ascii_alphanumeric(), "_"))

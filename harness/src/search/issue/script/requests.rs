@@ -23,6 +23,7 @@ const ERROR: &str =
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
     Any,
+    Deliver,
     Once,
     Until,
     Same,
@@ -112,8 +113,16 @@ impl Requests<'_> {
             Symptom::Replies if is_cited && is_definite => Role::Evidence,
             Symptom::Replies if !is_read && is_definite => Role::Same,
             _ if has_succeeded && !is_read => Role::Once,
-            _ => Role::Any,
+            _ => self.role_without_result(op),
         }
+    }
+
+    /// The request that has crashed a node has no reply.
+    fn role_without_result(&self, op: &Op) -> Role {
+        let was_pending = op.completed["time"]
+            .as_u64()
+            .is_none_or(|end| super::as_read(end) >= self.subject.time);
+        if self.symptom == Symptom::Other && was_pending { Role::Deliver } else { Role::Any }
     }
 
     pub fn of_call(&self, call: &ApiCall) -> Request {
@@ -137,7 +146,10 @@ impl Requests<'_> {
             .max_by_key(|it| *it as u8)
         {
             _ if call.is_operator && has_succeeded => Role::Until,
-            Some(role) if !call.is_operator && (!results.is_empty() || role == Role::Outage) => {
+            Some(role)
+                if !call.is_operator
+                    && (!results.is_empty() || matches!(role, Role::Outage | Role::Deliver)) =>
+            {
                 role
             }
             _ => Role::Any,
@@ -168,14 +180,15 @@ impl Requests<'_> {
         let (Sent { command, node, reply }, is_ok) =
             (Sent::of(op, self.client), op.completed["type"] == "ok");
         let role = match op.invoked["f"].as_str()? {
-            FENCE | SETUP if !is_ok => return None,
-            FENCE | SETUP => Role::Until,
+            FENCE | SETUP if is_ok => Role::Until,
+            FENCE | SETUP if self.role_without_result(op) == Role::Any => return None,
             _ if is_ok && op.completed["value"]["refused"] != true => Role::Once,
-            _ => Role::Any,
+            _ => self.role_without_result(op),
         };
         // The script saves its own values.
         let (symbolic, _) = Save::split(op.invoked["value"].as_str().unwrap_or_default());
-        let is_expanded = op.completed["value"]["sent"].is_string() || !is_ok;
+        let is_expanded =
+            op.completed["value"]["sent"].is_string() || !is_ok && !symbolic.is_empty();
         let command = if is_expanded { symbolic } else { &command };
 
         let until = op.completed["time"].as_u64().unwrap_or(u64::MAX);
@@ -185,7 +198,14 @@ impl Requests<'_> {
     }
 
     /// An operation of `[client.http]` or `[client.command]`.
-    pub fn of_operation(&self, op: &Op) -> Request {
+    /// `None` if no node has executed it, so that it would only change the other replies.
+    pub fn of_operation(&self, op: &Op) -> Option<Request> {
+        let was_refused = op.completed["type"] == "fail"
+            && !op.completed["error"].as_str().is_some_and(crate::manifest::is_observation);
+        if was_refused && self.symptom == Symptom::Replies && !self.subject.cites(op) {
+            return None;
+        }
+
         let (kind, is_ok) =
             (op.invoked["f"].as_str().unwrap_or_default(), op.completed["type"] == "ok");
         let is_http = self.client.is_some_and(|it| it.get(&["client", "http"]).is_some());
@@ -208,7 +228,7 @@ impl Requests<'_> {
             request.filter =
                 format!(" values {}", words(self.values_of(op).iter().map(String::as_str)));
         }
-        request
+        Some(request)
     }
 
     /// What a read of this key can return.
@@ -236,7 +256,8 @@ impl Requests<'_> {
         };
         Some(assignment(
             "value",
-            &(filter + if is_base64 == Some(true) { " | @base64d" } else { "" }),
+            &(filter
+                + if is_base64 == Some(true) { " | if . then @base64d else . end" } else { "" }),
         ))
     }
 
@@ -273,4 +294,37 @@ pub fn assignment(name: &str, value: &str) -> String {
 /// The names in a JSON pointer.
 pub fn steps_of(pointer: &str) -> Json {
     pointer.split('/').skip(1).map(|it| it.replace("~1", "/").replace("~0", "~")).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    /// The exit code of a script whose only request runs this command.
+    fn verdict(command: &str, step: &str) -> Option<i32> {
+        let (functions, _) = include_str!("runtime.sh").split_once("# All processes").unwrap();
+        let setup = "patience=-1 nodes=(n1) refused=mismatch; touch \"$work/served\"";
+        let script = format!("{functions}{setup}\nrequest() {{ {command}; }}\n{step}\nconclude");
+
+        let (work, mut bash) = (tempfile::tempdir().unwrap(), std::process::Command::new("bash"));
+        bash.args(["-c", &script]).env("work", work.path()).output().unwrap().status.code()
+    }
+
+    #[test]
+    fn an_unexpected_error_is_neither_a_reproduction_nor_a_pass() {
+        let (lost, refused) =
+            ("send evidence n1 null values 8", "send evidence n1 'FAILED: rpc: compacted'");
+        for (command, step, code) in [
+            ("echo '(nil)'", lost, 1),
+            ("echo 8", lost, 0),
+            ("echo NOAUTH", lost, 3),
+            ("./absent", lost, 2),
+            ("echo compacted; false", refused, 1),
+            ("echo unknown flag; false", refused, 3),
+            ("false", "send outage n1 ''", 1),
+            ("echo mismatch", "send outage n1 ''", 0),
+            ("false", "read_field n1 '' .; read_field n1 '' .", 3),
+            ("echo Connection refused", "send deliver n1 ''; touch \"$work/differs\"", 3),
+        ] {
+            assert_eq!(verdict(command, step), Some(code), "{command}: {step}");
+        }
+    }
 }

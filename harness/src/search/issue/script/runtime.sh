@@ -20,7 +20,7 @@ need() { # name [original-path]
     [ -f "$path" ] || [[ $path == "${2:-}" && -d $path ]] || continue
     echo "using $path"
     mkdir -p "$(dirname "$files/$1")"
-    ln -s "$path" "$files/$1"
+    ln -s "$(realpath -s "$path")" "$files/$1"
     return
   done
   finish 2 "SETUP FAILED: put $1, or a link of that name, into the current directory or on PATH"
@@ -128,61 +128,73 @@ shows() { [ -n "$1" ] && grep -qaP -e "$1" <<<"$reply"$'\n'"exit $status"; }
 
 is_unavailable() { shows "(?i:connection refused)|^curl: \(7\)${unavailable:+|$unavailable}"; }
 
+is_refused() { shows "${refused:-}" || shows "${absent:-}"; }
+
 # Runs `request` for the selected node, and returns whether it succeeded.
 attempt() {
   export -f request
-  reply=$(space=${spaces[$node]} port=${ports[$node]} timeout -k 1 15 bash -c "${inside:+enter} request" 2>&1 </dev/null)
+  reply=$(space=${spaces[$node]} port=${ports[$node]} timeout -k 1 "${limit:-15}" bash -c "${inside:+enter} request" 2>&1 </dev/null)
   status=$?
-  if is_unavailable || shows "${refused:-}" || shows "${absent:-}"; then return 1; fi
+  ((status != 124)) || reply+='(timed out)'
+  ((status != 126 && status != 127)) || { stray "a program is missing" && finish 2 "SETUP FAILED: $reply"; }
+  if is_unavailable || is_refused; then return 1; fi
   shows "${missing:-}" || { ((status == 0)) && shows "${ok:-.}" && ! shows "${error:-}"; }
 }
 
 # Sends `request`, and compares the reply with that of the recorded run. The roles are:
 #   any       its result does not matter
+#   deliver   it must reach a server, which it may crash
 #   once      it must succeed
 #   until     it is repeated until it succeeds
 #   same      its reply must be the recorded one, or else the later replies prove nothing
 #   evidence  the recorded reply is the failure
 #   outage    the failure is that it never succeeds
 send() { # role node recorded-reply [filter...]
-  local end=$((SECONDS + patience)) turn=0 result=ok expected=ok
+  local end=$((SECONDS + patience)) turn=0 result=ok expected=ok limit=15
   if [ "$1" != outage ] && reply=$3 status=0 is_unavailable; then echo "skipped: it was refused" && return; fi
   [[ $3 != 'FAILED: '* ]] || expected=failed
+  [ "$1:$expected" != any:failed ] || limit=2
 
   select_node "$2"
-  until attempt; do
+  until attempt || { [ "$1" = outage ] && is_refused && ! is_unavailable; }; do
     look_for_crash
-    if ((SECONDS > end)) || ! may_repeat "$1" "$expected"; then result=failed && break; fi
-    if is_unavailable && [ -z "${pinned:-}" ]; then select_node "${nodes[turn++ % ${#nodes[@]}]}"; fi
+    if ((SECONDS > end)) || ! may_repeat "$1" "$expected" "${4:-}"; then result=failed && break; fi
+    turn=$((turn + 1))
+    if is_unavailable && [ -z "${pinned:-}" ]; then select_node "${nodes[turn % ${#nodes[@]}]}"; fi
     sleep 0.2
   done
   printf 'recorded: %.2000s\ngot:      %.2000s\n' "$3" "$reply" | tr -d '\000-\010\013-\037'
 
+  printf '%s' "$reply" >"$work/reply$title"
   if [ "$result" = ok ]; then touch "$work/served"; fi
   case $1:$expected:$result in
     any:*) ;;
+    deliver:*) if is_unavailable; then stray "step $title has reached no server"; fi ;;
     outage:*:ok) touch "$work/differs" ;;
     outage:*) touch "$work/outage" && conclude ;;
     *:ok:failed)
       stray "step $title has failed"
       [ -e "$work/served" ] || finish 2 "SETUP FAILED: no request succeeds"
       ;;
+    *:failed:failed)
+      if is_refused || [[ $reply == *"${3##*: }"* ]]; then compare "$1" "" ""; else stray "step $title has another error"; fi
+      ;;
     same:* | evidence:*) compare "$1" "$(facts_of "$expected" "$3" "${@:4}")" "$(facts_of "$result" "$(extract)" "${@:4}")" ;;
   esac
 }
 
-may_repeat() { # role expected
+may_repeat() { # role expected filter
   case $1:$2 in
     until:* | outage:*) true ;;
+    deliver:*) is_unavailable && [ "$turn" -lt 10 ] ;;
     any:* | *:failed) false ;;
-    *) is_unavailable || [ ! -e "$work/served" ] ;;
+    *) is_unavailable || [ ! -e "$work/served" ] || [ "$3" = values ] ;;
   esac
 }
 
 extract() {
   if shows "${missing:-}"; then return; fi
-  if [ -z "${value:-}" ]; then printf '%s\n' "$reply" && return; fi
-  query "$value" || stray "the reply of step $title cannot be read"
+  { [ -n "${value:-}" ] && query "$value" | grep .; } || printf '%s\n' "$reply"
 }
 
 # Applies a jq filter to the reply. `field` reads JSON, or else a list of lines.
@@ -203,15 +215,19 @@ query() {
     '"$1" <<<"$reply"
 }
 
-save() { export "$1=$(query "$2")"; }
+save() { export "$2=$(reply=$(<"$work/reply$1") query "$3")"; } # step variable filter
 
 facts_of() { # result reply filter...
   echo "$1"
   [ "$1" = failed ] || "${@:3}" <<<"$2" || stray "the reply of step $title cannot be read"
 }
 
-# Prints those of these values that its input has.
-values() { grep -awoFf <(printf '%s\n' "$@") | sort -u; }
+# Prints those of these values that its input has. Without any, the input must say that the key is absent.
+values() {
+  local text absent='^[^[:alnum:]]*(nil|null|none)?[^[:alnum:]]*$|\(0 rows\)|(not|no key) (found|exist)'
+  text=$(cat)
+  grep -awoFf <(printf '%s\n' "$@") <<<"$text" | sort -u | grep . || [[ ${text,,} =~ $absent ]]
+}
 
 compare() { # role recorded got
   if [ "$2" = "$3" ]; then
@@ -233,8 +249,9 @@ open_stream() {
 
 close_stream() {
   sleep 1
-  kill -- "-$(<"$work/stream$1.pid")" 2>/dev/null
   cat "$work/stream$1"
+  # If it has ended by itself, only a reply of the server shows that it was open.
+  kill -- "-$(<"$work/stream$1.pid")" 2>/dev/null || grep -qa '^{' "$work/stream$1"
 }
 
 # Reads a field of a node's state. The second reading has five seconds to agree with the first.
@@ -242,8 +259,13 @@ read_field() { # node recorded-value filter
   local field end=$((SECONDS + 5))
   select_node "$1"
   while
-    attempt
-    if is_unavailable || ((status >= 124)) || ! field=$(query "$3"); then finish 3 "UNDECIDED: $1 cannot be read: $reply"; fi
+    if attempt; then
+      field=$(query "$3") || finish 3 "UNDECIDED: the reply of $1 has another form: $reply"
+    elif [ -n "${may_refuse:-}" ] && ! is_unavailable && ! shows '^exit 1..|returned error: 5'; then
+      field=refused
+    else
+      finish 3 "UNDECIDED: $1 cannot be read: $reply"
+    fi
     [ "$field" != "${first_field-$field}" ] && ((SECONDS < end))
   do sleep 0.5; done
   printf 'recorded: %s\ngot:      %s\n' "$2" "$field"
@@ -253,7 +275,6 @@ read_field() { # node recorded-value filter
 }
 
 conclude() {
-  ((${#pending[@]} == 0)) || wait "${pending[@]}"
   [ -z "${crash:-}${crash_status:-}${alarm:-}" ] || { sleep 3 && touch "$work/differs"; }
   look_for_crash
   printf '\nExpected: %s\nRecorded: %s\n' "$should" "$finding"
@@ -271,19 +292,29 @@ conclude() {
 
 # All processes live in a PID namespace, which the kernel empties when this script ends.
 if [ "${1:-}" != --inside ]; then
-  work=$(mktemp -d "${TMPDIR:-/tmp}/reproduction.XXXXXX") || exit 2
-  echo "The servers' data and logs are in $work"
-  setpriv --pdeathsig KILL unshare --map-root-user --net --uts --pid --mount-proc --kill-child \
-    bash "$0" --inside "$(realpath "$work")" &
+  all=$(mktemp -d "$(realpath "${TMPDIR:-/tmp}")/reproduction.XXXXXX") || exit 2
   trap 'kill -KILL $!; exit 130' INT TERM
-  wait
-  [ -s "$work/verdict" ] || { echo "SETUP FAILED: see above; if user namespaces are restricted, use sudo" && exit 2; }
-  exit "$(<"$work/verdict")"
+  verdict=3
+  for try in $(seq "${TRIES:-5}"); do
+    mkdir "$all/$try" && printf '\nTry %s, with the data and logs in %s\n' "$try" "$all/$try"
+    setpriv --pdeathsig KILL unshare --map-root-user --net --uts --pid --mount-proc --kill-child \
+      bash "$0" --inside "$all/$try" &
+    wait
+
+    case $(cat "$all/$try/verdict" 2>/dev/null) in
+      0) verdict=0 ;;
+      1) exit 1 ;;
+      2) exit 2 ;;
+      3) ;;
+      *) echo "SETUP FAILED: see above; this host may restrict user namespaces" && exit 2 ;;
+    esac
+  done
+  exit "$verdict"
 fi
 
 [ $$ = 1 ] || exit 2
 declare -A names ips ports spaces pids grace
-nodes=() pending=() origin=$PWD title=0
+nodes=() origin=$PWD title=0
 export work=$2 files=$2/files PATH=$PATH:/usr/sbin:/sbin
 export -f curl close_stream enter write
 unset {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use crate::manifest::OMITTED;
-use crate::secrets::Secrets;
+use crate::secrets::{SecretValue, Secrets};
 
 /// Replaces these ranges, which are in order, by the values of variables.
 fn spliced(code: &str, places: impl IntoIterator<Item = (Range<usize>, String)>) -> String {
@@ -59,10 +59,24 @@ fn variable_for(name: &str) -> String {
 pub fn without_secrets(code: &str, secrets: &Secrets) -> (String, BTreeSet<String>) {
     let (mut code, mut needed) = (code.to_owned(), BTreeSet::new());
     let all = secrets.by_value();
-    for (names, mask) in &all {
-        let (found, variable) = (mask.find(code.as_bytes()), variable_for(names[0]));
-        needed.extend(found.first().map(|_| variable.clone()));
-        code = spliced(&code, found.into_iter().map(|it| (it, variable.clone())));
+    let mut variables = Vec::new();
+    for SecretValue { value, names, mask } in &all {
+        let plain = variable_for(names[0]);
+        let variable =
+            if variables.contains(&plain) { format!("{plain}_{}", variables.len()) } else { plain };
+
+        // Shell quoting adds only these characters. Any other spelling, such as base64, is another value.
+        let bare = |text: &str| text.replace(['\\', '\''], "");
+        let name = |it: &Range<usize>| {
+            variable.clone()
+                + if code.get(it.clone()).map(bare) == Some(bare(value)) { "" } else { "_ENCODED" }
+        };
+        let places = Vec::from_iter(
+            mask.find(code.as_bytes()).into_iter().map(|it| (it.clone(), name(&it))),
+        );
+        needed.extend(places.iter().map(|(_, name)| name.clone()));
+        code = spliced(&code, places);
+        variables.push(variable);
     }
 
     // The records of starts and the headers of requests have already lost their values.
@@ -70,8 +84,9 @@ pub fn without_secrets(code: &str, secrets: &Secrets) -> (String, BTreeSet<Strin
     let named = |(at, _): (usize, _)| {
         let words = code[..at].rsplit(|it: char| !it.is_alphanumeric() && !"_-.".contains(it));
         let own = variable_for(words.into_iter().find(|it| !it.is_empty()).unwrap_or_default());
-        let known = all.iter().find(|(names, _)| names.iter().any(|it| variable_for(it) == own));
-        (at..at + OMITTED.len(), known.map_or(own, |(names, _)| variable_for(names[0])))
+        let known =
+            all.iter().position(|secret| secret.names.iter().any(|it| variable_for(it) == own));
+        (at..at + OMITTED.len(), known.map_or(own, |index| variables[index].clone()))
     };
     let places = Vec::from_iter(code.match_indices(OMITTED).map(named));
     needed.extend(places.iter().map(|(_, name)| name.clone()));

@@ -47,7 +47,7 @@ pub fn sweep_keys(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing keys", &best);
     let keys_of = |op: &ScriptedOp| match micro_operations(&op.value) {
         Some(steps) => Vec::from_iter(steps.iter().map(|it| it[1].to_string())),
-        None => vec![op.key.clone().unwrap_or_default().to_string()],
+        None => vec![op.key.as_ref().unwrap_or(&op.value["key"]).to_string()],
     };
 
     let keys = BTreeSet::from_iter(best.op.iter().flat_map(keys_of));
