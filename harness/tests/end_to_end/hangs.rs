@@ -77,6 +77,9 @@ fn a_hung_follower_is_a_violation_that_names_its_function() {
         assert_says(&verdict, "liveness", "(shelf.c:");
     }
 
+    let page = scene.whitewater("export out/latest --format issue --budget 0s").expect(VALID);
+    assert!(page.stdout.contains("), from apply (shelf.c:"), "{page}");
+
     let replay = scene.whitewater("replay out/latest --out again").expect(VIOLATION).words();
     assert!(replay.contains("identical"), "{replay}");
 }

@@ -114,7 +114,7 @@ fn add_stacks<'a>(check: &mut Check, stacks: &[&'a Stack]) -> Option<&'a Stack> 
         let innermost = cause.and_then(|stack| stack.frames.first());
         it.circumstance = innermost.map(|frame| format!("in {}", short_name(frame)));
     });
-    check.reason += &format!("; {}", describe(cause?, 1));
+    check.reason += &format!("; {}", describe(stacks[0], 1));
     cause
 }
 

@@ -22,10 +22,10 @@ use results::timeline::Subject;
 use results::{Check, RunDir, RunVerdict, Settings};
 
 use crate::driver::container::NODE_FOLDER;
-use crate::judge::KNOWN_BUGS;
 use crate::judge::causes::{causes, findings};
 use crate::judge::finding::Finding;
 use crate::judge::signature::Signature;
+use crate::judge::{KNOWN_BUGS, LIVENESS, REPLICAS};
 use crate::manifest::Manifest;
 use crate::secrets::Secrets;
 use crate::words::markdown::{block, code, escaped};
@@ -135,6 +135,14 @@ impl Issue {
         let replicas = replicas.map(|(node, value)| format!("{node} has {value}"));
         let cited = cited.chain(evidence.summaries.iter().cloned()).chain(replicas);
         list(&mut text, "These observations show it", cited);
+        let is_hang =
+            !manifest.internal.stacks.is_empty() && [LIVENESS, REPLICAS].contains(&&*check.name);
+        list(
+            &mut text,
+            "These threads cannot go on",
+            evidence.events.iter().filter(|_| is_hang).cloned(),
+        );
+
         let others = causes(verdict).into_iter().filter(|it| it.check.reason != check.reason);
         list(&mut text, "The same run also showed", others.map(|it| it.check.reason.clone()));
 

@@ -3,13 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use results::script::{ScriptedFault, ScriptedOp};
+use results::script::{ScriptedFault, ScriptedOp, micro_operations};
 use results::timeline::{Op, Subject};
 use results::{Error, RunDir, Settings, Span};
 
 use super::explicit::{Operation, is_fence, operations, timed_faults, with_faults};
 use super::finding_time::workload_end;
 use super::passes::time::{GAPS, with_gaps};
+use super::passes::workload::with_micro_operations;
+use crate::coordinator::position_in;
 use crate::manifest::{DifferingField, Manifest};
 use crate::system::api::Save;
 
@@ -69,6 +71,7 @@ pub fn cuts(
     let cut = |op: &[ScriptedOp], fault: &[ScriptedFault]| scripted(&scenario, op, fault, healed);
     let mut cuts = vec![
         hurried(cut(&cited, &[])),
+        hurried(at_once(&cut(&cited, &[]), subject)),
         hurried(cut(&near, &[])),
         hurried(cut(&touching, &[])),
         hurried(cut(&near, last)),
@@ -80,7 +83,9 @@ pub fn cuts(
         cut(&everything, &timed),
         cut(&everything, &scenario.fault),
     ];
-    cuts.retain(|it| !it.op.is_empty());
+
+    let has_early_fault = manifest.times.first_fault.is_some_and(|it| it <= subject.time);
+    cuts.retain(|it| !it.op.is_empty() && (has_early_fault || it.fault.is_empty()));
     Ok(cuts)
 }
 
@@ -161,7 +166,7 @@ fn of_commands(all: &[&Op], field: Option<&DifferingField>) -> Circles {
     }
 }
 
-/// Adds the operations that created the streams, consumers, leases and saved values that these use.
+/// Adds the operations that created the streams, consumers, leases, positions and saved values that these use.
 fn with_creators(all: &[&Op], mut kept: BTreeSet<u64>) -> BTreeSet<u64> {
     let mut used = BTreeSet::new();
     for op in all.iter().rev() {
@@ -179,11 +184,15 @@ fn with_creators(all: &[&Op], mut kept: BTreeSet<u64>) -> BTreeSet<u64> {
         let own = named.clone().or(Some(key.to_string())).filter(|_| creates);
         let created =
             save.map(|it| it.name.to_owned()).or(own).filter(|_| op.completed["type"] == "ok");
-        if created.as_ref().is_some_and(|it| used.remove(it)) {
+        let position = |value| position_in(value).map(|it| format!("{key} at {it}"));
+        let is_referred_to =
+            !op.is_read() && position(&op.completed["value"]).is_some_and(|it| used.contains(&it));
+        if created.as_ref().is_some_and(|it| used.remove(it)) || is_referred_to {
             kept.insert(op.line);
         }
 
         if kept.contains(&op.line) {
+            used.extend(position(value));
             used.extend(
                 named
                     .into_iter()
@@ -213,6 +222,15 @@ fn scripted(
             fault.lasts = Some(fault.lasts.map_or(left, |lasts| lasts.min(left)));
         }
     }
+    cut
+}
+
+/// Transactions may have overlapped only because they waited for others, so these begin together,
+/// on the finding's keys alone.
+fn at_once(cut: &Settings, subject: &Subject) -> Settings {
+    let mut cut = with_micro_operations(cut, |_, _, key| subject.has_key(key));
+    cut.op.retain(|it| micro_operations(&it.value).is_some());
+    cut.op.iter_mut().for_each(|it| it.at = Span::default());
     cut
 }
 

@@ -132,6 +132,14 @@ mod tests {
     }
 
     #[test]
+    fn an_exempt_run_is_not_the_reason_of_an_undecided_soak() {
+        let mut tally = Tally::new(2, Default::default());
+        let stopped = Record { undecided: vec!["completed".into()], ..record(0, Unknown, &[]) };
+        [missed(), stopped].into_iter().chain(vec![tested(); 18]).for_each(|it| tally.add(&it, ""));
+        assert!(DEFAULTS.unmet(&tally, false).unwrap().contains("most often completed"));
+    }
+
+    #[test]
     fn a_few_runs_may_miss_a_group_that_most_runs_tested() {
         assert!(passes(&[(missed(), 1), (tested(), 2)]));
         assert!(!passes(&[(missed(), 1), (tested(), 1)]));

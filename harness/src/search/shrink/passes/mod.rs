@@ -7,7 +7,7 @@ pub mod cluster;
 mod episodes;
 mod faults;
 pub mod time;
-mod workload;
+pub mod workload;
 
 use results::Settings;
 

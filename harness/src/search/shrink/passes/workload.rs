@@ -26,7 +26,7 @@ pub fn sample_operations(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
 
 /// The scenario with the micro-operations that `keeps` selects, by the index of their transaction,
 /// their own index and their key. An empty transaction is removed.
-fn with_micro_operations(
+pub fn with_micro_operations(
     scenario: &Settings,
     keeps: impl Fn(usize, usize, &Json) -> bool,
 ) -> Settings {
