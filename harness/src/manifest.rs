@@ -220,6 +220,12 @@ pub struct Internal {
     /// Whether loops of clock reads yield with a prime period; see [`Quirks`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub staggers_yields: bool,
+    /// Whether faults take the leader from events if nodes have no `status`; see [`Quirks`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub follows_elections: bool,
+    /// Whether a fault on the leader was due while nothing had named a leader.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub guessed_leader: bool,
     /// The nodes' Go programs whose runtime the tracer did not recognise.
     #[serde(default, skip_serializing_if = "std::collections::BTreeSet::is_empty")]
     pub unkeyed_programs: std::collections::BTreeSet<String>,

@@ -64,7 +64,7 @@ pub fn page(verdict: &RunVerdict, pictures: &[Picture]) -> String {
     let word = verdict.verdict.as_str();
     let content = html! {
         p .verdict .(word) { (word) }
-        h1 { "State lines" }
+        h1 { "Raft logs" }
         @for picture in pictures { (section(picture)) }
         h2 { "Checks" }
         table {
@@ -78,7 +78,7 @@ pub fn page(verdict: &RunVerdict, pictures: &[Picture]) -> String {
             }
         }
     };
-    document("State lines · whitewater", &content)
+    document("Raft logs · whitewater", &content)
 }
 
 fn section(picture: &Picture) -> Markup {
@@ -90,12 +90,14 @@ fn section(picture: &Picture) -> Markup {
         } @else {
             h2 { "The end of the longest cluster " (Shown(&picture.title)) }
         }
-        h3 { "Logs" }
-        (logs(picture))
-        p .hint { "Each entry shows its term, and is underlined if it is committed. A dot is in a snapshot." }
+        @if !picture.logs.is_empty() {
+            h3 { "Logs" }
+            (logs(picture))
+            p .hint { "Each entry shows its term, and is underlined if it is committed. A dot is in a snapshot." }
+        }
         h3 { "Terms" }
         (terms(picture))
-        p .hint { "An arrow is a vote. A dash is a term without one." }
+        p .hint { "An arrow is a vote. A dash is a term in which no line shows one." }
     }
 }
 

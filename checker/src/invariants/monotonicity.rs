@@ -15,6 +15,7 @@
 //!
 //! Cost: O(1) per event, and constant memory per node.
 
+mod promises;
 mod restarts;
 
 use std::collections::BTreeMap;
@@ -46,6 +47,7 @@ pub(super) struct Monotonicity {
     clears_votes: bool,
     nodes: Vec<Watermarks>,
     restarts: restarts::Restarts,
+    promises: promises::Promises,
     violations: Violations,
     faults: Gaps,
 }
@@ -163,6 +165,9 @@ impl Monotonicity {
     /// In partial traces only `hard` is checked: the other facts are just lower bounds.
     pub fn fact(&mut self, observed: ObservedFact<'_>, coverage: &mut Coverage) {
         let ObservedFact { place, term, fact, cluster } = observed;
+        if cluster.supply.has("current") {
+            self.promises.push(observed);
+        }
         if !cluster.supply.has_in_order("hard") {
             return self.restarts.push(observed);
         }
@@ -493,6 +498,7 @@ impl Monotonicity {
         coverage: &mut Coverage,
     ) -> Judgement {
         self.restarts.judge(cluster, coverage, &mut self.violations);
+        self.promises.judge(cluster, coverage, &mut self.violations);
         for node in 0..self.nodes.len() {
             self.end_incarnation(node, cluster, gaps);
         }

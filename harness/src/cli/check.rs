@@ -16,6 +16,7 @@ use crate::host::panics;
 use crate::judge::subjects::{Discovery, Subject};
 use crate::judge::{self, CheckerChoice, HistoryRules, Init, JudgeError};
 use crate::search::interrupts::Signals;
+use crate::system::observer::Library;
 use crate::triage::known::Known;
 
 /// Stack size of the checking threads: the usual size of a main thread's stack.
@@ -25,7 +26,7 @@ const STACK_BYTES: usize = 8 << 20;
 #[derive(Args)]
 #[command(after_long_help = help::check())]
 pub struct Arguments {
-    /// Run directories, packs, histories, logs with state lines, or directories and archives of them; -
+    /// Run directories, packs, histories, logs, or directories and archives of them; -
     /// reads standard input.
     #[arg(required = true)]
     paths: Vec<PathBuf>,
@@ -51,6 +52,9 @@ pub struct Arguments {
     /// Time and memory limit per path [default: the run's own, or 60s,4GiB; for logs, 24h].
     #[arg(long)]
     budget: Option<BudgetLimits>,
+    /// Check the elections in the logs of one cluster that embeds this Raft library.
+    #[arg(long)]
+    library: Option<Library>,
     /// Known failures, which do not affect the exit code.
     #[arg(long, value_name = "FILE")]
     known: Option<PathBuf>,
@@ -90,6 +94,7 @@ pub fn main(arguments: &Arguments) -> u8 {
         level: (required != Requirement::default()).then_some(required),
     };
     let mut found = Discovery::default();
+    found.library = arguments.library;
     for path in &arguments.paths {
         match crate::pack::records_at(path) {
             Ok(path) => found.add_path_or_logs(&path),
@@ -115,6 +120,16 @@ pub fn main(arguments: &Arguments) -> u8 {
         return usage_error(
             &"logs with state lines have no model: use only --budget, --known, --report, --verbose and --format",
         );
+    }
+
+    let has_logs = found.subjects.iter().any(|it| matches!(it, Subject::Logs(_)));
+    if let Some(library) =
+        arguments.library.filter(|_| !has_logs && arguments.paths.iter().all(|it| it.exists()))
+    {
+        return usage_error(&format!(
+            "no log has a line of {}, which logs its elections at the level `info`; in a run directory, name nodes/*/log",
+            library.name()
+        ));
     }
 
     // An unreadable path does not prevent checking the others.

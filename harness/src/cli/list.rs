@@ -214,8 +214,8 @@ fn usable_modes(system: &System) -> Vec<String> {
 
 /// What a run of the system checks.
 fn checks(system: &System) -> Vec<String> {
-    let Observers { state_lines, log, decoder } = &system.observer;
-    let has_only_log_patterns = !log.is_empty() && !state_lines && decoder.is_none();
+    let Observers { state_lines, decoder, .. } = &system.observer;
+    let has_only_log_patterns = system.is_observed() && !state_lines && decoder.is_none();
     let of_traces = system.writes_traces(None).then(|| match system.family() {
         family if *family == raft::FAMILY && has_only_log_patterns => "elections".to_owned(),
         family => format!("{} invariants", family.name),

@@ -100,6 +100,15 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
     {
         exercised(page, &coverage.report(), verbose);
     }
+    let leaders = verdict.stats.get(logs::LEADERS).and_then(Json::as_array);
+    for (at, leader) in leaders.into_iter().flatten().enumerate() {
+        page.item(
+            0,
+            (BOLD, if at == 0 { "leaders" } else { "" }),
+            TEXT_AT,
+            &plain(&text_of(leader)),
+        );
+    }
     disruption(page, Disruption::of(verdict));
     if let Some(summary) = results::gst::summary(verdict) {
         page.item(0, (BOLD, "gst"), TEXT_AT, &summary);
@@ -245,7 +254,10 @@ pub fn summary(verdict: &RunVerdict) -> String {
     if verdict.stats.contains_key(logs::LINES) {
         return format!(
             "{} of {}",
-            count(logs::LINES, "state line"),
+            count(
+                logs::LINES,
+                if verdict.stats.contains_key(logs::LEADERS) { "log line" } else { "state line" }
+            ),
             count(logs::CLUSTERS, "cluster")
         );
     }

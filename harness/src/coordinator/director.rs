@@ -200,9 +200,12 @@ impl Director {
         let requests = names().filter(|it| *it == TRANSFER || it.starts_with("action-"));
         let rivals =
             self.kinds.iter().filter(|it| !it.1 && episode::rival_row(it.0.name).is_some());
-        // Without `status`, the leader is only a guess.
-        let rivals =
-            rivals.filter(|it| it.0.name != "partition-leader" || cluster.nodes.have_status());
+        // Without `status` or events, the leader is only a guess.
+        let rivals = rivals.filter(|it| {
+            it.0.name != "partition-leader"
+                || cluster.nodes.have_status()
+                || cluster.nodes.have_elections()
+        });
         let aftermaths = [
             (Aftermath::Read, true),
             (Aftermath::Compare, cluster.versioned.is_some()),

@@ -368,6 +368,8 @@ pub enum Note {
     Unfired(String),
     /// The point, a rival or the aftermath of some episode did not take place.
     PartialEpisodes,
+    /// A fault on the leader was due, and nothing had named a leader.
+    GuessedLeader,
     /// The outcomes of test commands so far.
     Commands(crate::manifest::CommandResults),
     /// Whether the nodes served the test commands.

@@ -254,12 +254,15 @@ impl Coordinator {
             armed = self.clients.conditions().fold(self.faults.armed(), Armed::with);
             armed.traces |= self.aim.as_ref().is_some_and(Aim::needs_traces);
         }
+        armed.traces |=
+            self.faults.plan.follows_elections && !self.is_healed() && !self.is_stopping();
         armed
     }
 
     /// Aims leader faults at this node while no node reports being the leader. Checks ignore this.
     pub fn presume_leader(&mut self, at: usize) {
         self.nodes.presumed_leader = Some(at);
+        self.nodes.have_leader_messages = true;
     }
 
     /// Whether the driver must report [`Coordinator::traffic`].
@@ -322,7 +325,7 @@ impl Coordinator {
             phase: self.phase.name(),
             time_limit: self.faults.plan.pace.length,
             totals: self.totals(),
-            leader: self.nodes.leader().map(|at| view[at].id.clone()),
+            leader: self.nodes.known_leader().map(|at| view[at].id.clone()),
             has_status: self.nodes.have_status(),
             nodes_awake: view.iter().filter(|node| node.up && !node.paused).count(),
             faults: self.faults.active(),
@@ -551,6 +554,9 @@ impl Coordinator {
             Event::Quiet(period) => self.faults.keep_quiet(now, period),
             Event::Counted { fault, counters } => self.faults.counted(fault, &counters, now, out),
             Event::Traced { node, event, late } => {
+                if self.faults.plan.follows_elections {
+                    self.nodes.traced(&node, &event);
+                }
                 self.seen(now, &Seen::Trace { node: &node, event: &event }, late);
             }
             Event::Message { src, dest, kind, point, late } => {

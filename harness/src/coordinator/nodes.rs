@@ -1,6 +1,7 @@
 //! The coordinator's view of the nodes: incarnations, the faults that hold them, and their status.
 
 mod byzantine;
+mod elections;
 mod processes;
 mod storage;
 mod surveys;
@@ -30,8 +31,11 @@ pub struct Nodes {
     leaders: (Option<usize>, Option<usize>),
     /// The number of nodes, counted from the last, that are exempt from faults.
     pub spared: usize,
-    /// The leader that the driver infers from messages.
+    /// The leader that messages or writes suggest.
     pub presumed_leader: Option<usize>,
+    /// Whether the driver has recognised a leader's messages.
+    pub have_leader_messages: bool,
+    election: Option<elections::Election>,
     /// How many processes were started.
     starts: u64,
 }
@@ -139,6 +143,8 @@ impl Nodes {
             quorum: None,
             leaders: (None, None),
             presumed_leader: None,
+            have_leader_messages: false,
+            election: None,
             starts: 0,
             spared: 0,
         }
@@ -237,7 +243,7 @@ impl Nodes {
         };
         let mut running: Vec<usize> = (0..self.members()).filter(runs).collect();
         draw.shuffle(&mut running);
-        let leads = |at: usize| self.leader() == Some(at);
+        let leads = |at: usize| self.known_leader() == Some(at);
         let returned_last = running.iter().copied().max_by_key(|&at| self.nodes[at].starts_before);
         let count = match turn {
             Turn::First | Turn::Follower => {
@@ -365,9 +371,7 @@ impl Nodes {
                 node.damaged_by = None;
             }
         }
-        if let Some(leader) = self.leader().filter(|leader| self.leaders.0 != Some(*leader)) {
-            self.leaders = (Some(leader), self.leaders.0);
-        }
+        self.note_leader();
         is_current
     }
 

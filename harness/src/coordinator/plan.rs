@@ -123,6 +123,8 @@ pub struct FaultPlan {
     pub keeps_majority: Option<Vec<&'static str>>,
     /// Whether records name the leader, because a replay may elect another.
     pub records_leaders: bool,
+    /// Whether trace events name the leader, because nodes have no `status`.
+    pub follows_elections: bool,
 }
 
 /// The kind of a run's fault schedule. Scripted faults are injected under each.

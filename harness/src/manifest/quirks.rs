@@ -49,6 +49,8 @@ pub struct Quirks {
     pub no_silences: bool,
     /// A loop of clock reads may always yield at the same read.
     pub even_yields: bool,
+    /// Faults ignore the leader that trace events name.
+    pub no_elections: bool,
 }
 
 impl Manifest {
@@ -74,6 +76,7 @@ impl Manifest {
             no_silences: self.internal.silences.is_none(),
             shared_streams: is_lockstep && !self.internal.keys_draws,
             even_yields: is_lockstep && !self.internal.staggers_yields,
+            no_elections: !self.internal.follows_elections,
         }
     }
 

@@ -8,6 +8,7 @@
 #![cfg_attr(not(target_arch = "x86_64"), allow(dead_code, unused_imports))]
 
 pub(crate) mod files;
+pub mod library;
 mod limits;
 mod log_tail;
 mod observer;

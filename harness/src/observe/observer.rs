@@ -1,5 +1,6 @@
 //! Runs a system's log patterns, and its decoder or state lines, over one ordered input.
 
+mod library_lines;
 mod recovery;
 mod state_names;
 mod states;
@@ -93,6 +94,7 @@ pub struct Observer {
     damaged: BTreeSet<NodeId>,
     recoveries: recovery::Recoveries,
     states: states::States,
+    library: Option<library_lines::LibraryLines>,
     traces: Traces,
     /// Events for triggers.
     seen: Vec<(NodeId, u64, Json)>,
@@ -109,7 +111,7 @@ impl Observer {
     /// # Errors
     /// The run directory cannot be written.
     pub fn start(settings: &Settings, run: &RunDir, nodes: &[NodeId]) -> Result<Observer, Error> {
-        let Observers { state_lines, log, decoder } = &settings.observers;
+        let Observers { state_lines, library, log, decoder } = &settings.observers;
         let mut this = Observer {
             run: run.clone(),
             nodes: nodes.to_vec(),
@@ -127,6 +129,7 @@ impl Observer {
             damaged: BTreeSet::new(),
             recoveries: Default::default(),
             states: states::States::new(settings.is_optional),
+            library: None,
             traces: Traces::new(run.clone()),
             seen: Vec::new(),
             segments: VecDeque::new(),
@@ -151,9 +154,12 @@ impl Observer {
         if *state_lines {
             this.declare_states();
         }
+        if let Some(library) = library {
+            this.declare_library(*library);
+        }
         this.add_patterns(log);
         let decodes_logs = decoder.as_ref().is_some_and(|it| it.logs.is_some());
-        if *state_lines || !this.patterns.is_empty() || decodes_logs {
+        if *state_lines || library.is_some() || !this.patterns.is_empty() || decodes_logs {
             let max = if *state_lines {
                 limits::STATE_LINE_BYTES_MAX
             } else {
@@ -330,6 +336,7 @@ impl Observer {
         self.discard_partial(at);
         let node = self.nodes[at].clone();
         self.recoveries.started(&node, inc);
+        self.library.iter_mut().for_each(|it| it.started(&node));
         self.queue(Pending::Start(node.clone(), inc));
         self.record(&Record::Start { node: &node, inc });
     }
@@ -389,10 +396,11 @@ impl Observer {
             return;
         }
 
+        self.library_line(&node, line);
         for index in 0..self.patterns.len() {
             let Some(mut event) = parsed.event(&self.patterns[index]) else { continue };
             self.state.patterns[index].matches += 1;
-            for field in ["cand", "vote", "src", "to"] {
+            for field in ["cand", "voter", "vote", "src", "to"] {
                 if let Some(Json::String(name)) = event.get_mut(field)
                     && let Some(id) = self.node_at(name)
                 {
@@ -615,6 +623,7 @@ impl Observer {
         }
 
         self.finish_states();
+        self.finish_library();
         let cpu = self.decoder.as_ref().and_then(|(_, program)| program.cpu_time());
         tracing::debug!(decoder_cpu_ms = cpu.unwrap_or_default().as_millis());
         if self.decoder.take().is_some_and(|(_, program)| program.has_surplus_output()) {

@@ -7,7 +7,8 @@ use serde_json::{Map, Value as Json};
 use crate::system::observer::{Expression, LogPattern};
 
 /// Fields of trace events whose values are kept as strings, even if they look like numbers.
-const TEXT_FIELDS: [&str; 8] = ["cand", "vote", "src", "to", "group", "name", "ch", "reason"];
+const TEXT_FIELDS: [&str; 9] =
+    ["cand", "voter", "vote", "src", "to", "group", "name", "ch", "reason"];
 
 /// A log line, parsed as JSON on demand.
 pub(super) struct Line<'a> {

@@ -10,10 +10,7 @@ static FINDER: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(MARKER));
 
 /// Passes on the JSON of each state, and returns whether there was any.
 pub fn each_state(line: &str, mut visit: impl FnMut(&str)) -> bool {
-    let text: Cow<'_, str> = match memchr::memchr(0x1b, line.as_bytes()) {
-        Some(_) => anstream::adapter::strip_str(line).to_string().into(),
-        None => line.into(),
-    };
+    let text = without_colours(line);
 
     // Threads that write a line and its newline separately can join their lines.
     let (mut markers, mut has_state) = (FINDER.find_iter(text.as_bytes()).peekable(), false);
@@ -25,4 +22,11 @@ pub fn each_state(line: &str, mut visit: impl FnMut(&str)) -> bool {
         }
     }
     has_state
+}
+
+pub fn without_colours(line: &str) -> Cow<'_, str> {
+    match memchr::memchr(0x1b, line.as_bytes()) {
+        Some(_) => anstream::adapter::strip_str(line).to_string().into(),
+        None => line.into(),
+    }
 }

@@ -126,6 +126,16 @@ impl Prepared {
         faults::offers(Need::Halt, &self.scenario, &self.built.system, self.built.describe.as_ref())
     }
 
+    /// Whether nodes have `leader` events, but no `status`.
+    pub(super) fn only_traces_name_leaders(&self) -> bool {
+        let (system, family) = (&self.built.system, self.built.system.family());
+        let has_leaders = *family == checker::families::raft::FAMILY
+            || family.event_kinds().any(|it| it.name == "leader");
+        let has_events =
+            self.scenario.trace && (self.offers("trace") || system.observer.has_event("leader"));
+        has_leaders && has_events && !self.offers("status") && !self.client_offers("status")
+    }
+
     /// The triggers that random schedules draw from.
     pub(super) fn moments(&self) -> Vec<&'static Moment> {
         let can = self.backend().capabilities();
@@ -138,7 +148,7 @@ impl Prepared {
                 self.scenario.trace
                     && moments::trigger_of(moment)
                         .trace
-                        .is_some_and(|ev| self.built.system.observes(&ev))
+                        .is_some_and(|ev| self.built.system.observer.has_event(&ev))
             };
             return self.built.system.family().moments.iter().filter(is_observed).collect();
         }

@@ -463,6 +463,7 @@ pub fn offers(
             let has_only_leaders = system.is_observed()
                 && observers.decoder.is_none()
                 && !observers.state_lines
+                && observers.library.is_none()
                 && observers.log.iter().all(|pattern| pattern.event == "leader");
             offers(Need::Processes, scenario, system, describe)
                 && !system.antithesis

@@ -101,6 +101,7 @@ impl Prepared {
                     .collect()
             }),
             records_leaders: !can.virtual_time,
+            follows_elections: !self.quirks.no_elections && self.only_traces_name_leaders(),
         }
     }
 
@@ -194,7 +195,7 @@ impl Prepared {
             && self.scenario.topology.is_none()
     }
 
-    fn client_offers(&self, feature: &str) -> bool {
+    pub(super) fn client_offers(&self, feature: &str) -> bool {
         self.built.system.client.as_ref().is_some_and(|it| it.offers(feature))
     }
 }

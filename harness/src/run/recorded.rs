@@ -75,6 +75,7 @@ impl Prepared {
         let is_old = self.quirks.short_recovery
             || self.quirks.short_comparison
             || self.quirks.no_silences
+            || self.quirks.no_elections && self.only_traces_name_leaders()
             || self.quirks.no_convergence
                 && !self.workloads.read_at_each_node(Quirks::default()).is_empty()
             || self.backend().is_traced()
@@ -100,6 +101,7 @@ impl Prepared {
             host_settings,
             shared_streams,
             even_yields,
+            no_elections,
             ..
         } = recorded.quirks();
         self.quirks = Quirks {
@@ -109,6 +111,7 @@ impl Prepared {
             host_settings,
             shared_streams,
             even_yields,
+            no_elections,
             ..self.quirks
         };
         if self.built.system.client.is_some() {

@@ -227,6 +227,7 @@ impl Prepared {
         manifest.internal.checks_convergence = !self.quirks.no_convergence;
         manifest.internal.keys_draws = !self.quirks.shared_streams;
         manifest.internal.staggers_yields = !self.quirks.even_yields;
+        manifest.internal.follows_elections = !self.quirks.no_elections;
         manifest.internal.silences = (!self.quirks.no_silences).then(Default::default);
         manifest.internal.has_sql = self.built.system.sql().is_some();
         manifest.internal.needs_majority = self.built.system.model.needs_majority;

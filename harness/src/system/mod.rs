@@ -483,8 +483,10 @@ impl System {
             _ if !system.trace_events.is_empty() && system.is_observed() => {
                 Some("`trace_events` is for nodes that write traces; observers declare their own")
             }
-            _ if system.observer.state_lines && *system.family() != families::raft::FAMILY => {
-                Some("`observer.state_lines` is only for Raft")
+            _ if (system.observer.state_lines || system.observer.library.is_some())
+                && *system.family() != families::raft::FAMILY =>
+            {
+                Some("`observer.state_lines` and `observer.library` are only for Raft")
             }
             _ if system.builds.is_empty() && !system.build_inputs.is_empty() => {
                 Some("`build_inputs` needs `builds`: without it, `build` runs every time")
@@ -586,13 +588,6 @@ impl System {
     /// Whether observers write the traces, instead of the nodes.
     pub fn is_observed(&self) -> bool {
         !self.observer.is_empty()
-    }
-
-    /// Whether an observer may emit this trace event.
-    pub fn observes(&self, event: &str) -> bool {
-        self.observer.decoder.is_some()
-            || self.observer.state_lines && event != "read"
-            || self.observer.log.iter().any(|pattern| pattern.event == event || event == "start")
     }
 
     /// The protocol family of its traces. The default is Raft.

@@ -19,12 +19,46 @@ pub struct Observers {
     /// Whether nodes print their Raft state as state lines, from which events are derived.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub state_lines: bool,
+    /// The Raft library whose standard log lines the nodes print. Unless the lines name their group, each node must run only one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub library: Option<Library>,
     /// Patterns that map log lines to trace events.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub log: Vec<LogPattern>,
     /// A program that derives trace events from TCP streams, files and log lines.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub decoder: Option<Decoder>,
+}
+
+/// A Raft library whose standard log lines whitewater can read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Library {
+    EtcdRaft,
+    RaftRs,
+    HashicorpRaft,
+}
+
+impl Library {
+    pub fn name(self) -> &'static str {
+        match self {
+            Library::EtcdRaft => "etcd-raft",
+            Library::RaftRs => "raft-rs",
+            Library::HashicorpRaft => "hashicorp-raft",
+        }
+    }
+
+    /// The trace events that its lines give.
+    pub fn events(self) -> &'static [&'static str] {
+        match self {
+            Library::EtcdRaft | Library::RaftRs => {
+                &["leader", "step", "current", "trunc", "vote", "ballot", "commit"]
+            }
+            Library::HashicorpRaft => &["leader", "step", "current", "trunc"],
+        }
+    }
 }
 
 /// Maps log lines to an event.
@@ -81,7 +115,7 @@ pub struct Decoder {
 
 /// Refuses a misspelt event type, which no invariant would judge.
 pub fn check_event(event: &str) -> Result<(), String> {
-    const RAFT: &str = "start, hard, vote, step, leader, append, trunc, synced, ack, commit, apply, read, snap, cfg, fresh, assert";
+    const RAFT: &str = "start, hard, vote, step, leader, append, trunc, synced, ack, commit, apply, read, snap, cfg, ballot, current, fresh, assert";
     let mut others = checker::families::ALL.iter().flat_map(|family| family.event_kinds());
     let is_known = RAFT.split(", ").any(|it| it == event) || others.any(|it| it.name == event);
     match is_known || event.starts_with("x-") {
@@ -129,7 +163,17 @@ impl PartialEq for Expression {
 
 impl Observers {
     pub fn is_empty(&self) -> bool {
-        !self.state_lines && self.log.is_empty() && self.decoder.is_none()
+        !self.state_lines && self.library.is_none() && self.log.is_empty() && self.decoder.is_none()
+    }
+
+    /// Whether a trigger can expect this event. A library logs its commit index only at a start.
+    pub fn has_event(&self, event: &str) -> bool {
+        let is_logged =
+            |it: Library| event == "start" || event != "commit" && it.events().contains(&event);
+        self.decoder.is_some()
+            || self.state_lines && event != "read"
+            || self.library.is_some_and(is_logged)
+            || self.log.iter().any(|pattern| pattern.event == event || event == "start")
     }
 
     /// Checks the constraints that deserialisation cannot enforce.
@@ -138,6 +182,12 @@ impl Observers {
             let event = &pattern.event;
             check_event(event)?;
             pattern.validate().map_err(|why| format!("log pattern {number} (`{event}`) {why}"))?;
+        }
+        if self.library.is_some() && (self.state_lines || self.decoder.is_some()) {
+            return Err(
+                "`observer.library` adds nothing to `state_lines` or a `decoder`: remove it"
+                    .to_owned(),
+            );
         }
         let Some(decoder) = &self.decoder else { return Ok(()) };
         if self.state_lines {
@@ -169,7 +219,8 @@ impl LogPattern {
     /// Whether the pattern must capture the term, because a wrong term would cause a false
     /// violation.
     pub fn needs_term(&self) -> bool {
-        matches!(&*self.event, "leader" | "vote" | "hard" | "commit") && !self.inherits_term
+        matches!(&*self.event, "leader" | "vote" | "hard" | "commit" | "ballot" | "current")
+            && !self.inherits_term
     }
 
     fn validate(&self) -> Result<(), String> {
@@ -181,6 +232,7 @@ impl LogPattern {
             "vote" => &["cand", "granted"],
             "commit" | "synced" | "ack" => &["idx"],
             "snap" => &["op"],
+            "ballot" => &["voter"],
             "step" => &["role"],
             "assert" => &["kind", "name"],
             _ => &[],

@@ -270,6 +270,24 @@ fn ordered_facts_prove_durability_violations() {
 }
 
 #[test]
+fn a_vote_is_durable_once_it_is_counted() {
+    let table = "
+        monotonicity | n1 0 2 vote FOR='n2'; ? 0 2 ballot voter='n1'; n1 1 1 current | n2 | n3
+
+        monotonicity | n1 0 2 vote FOR='n2'; n2 0 2 ballot voter='n1'; n1 1 2 current vote=? | 0 | 'n2'
+
+        monotonicity | n1 0 2 vote FOR='n2'; n2 0 2 ballot voter='n1'; n1 1 2 current vote=? | 'n3' | 'f3a'
+
+        monotonicity | n1 0 2 vote FOR='n2'; n2 0 2 ballot voter='n1'; n1 1 1 current; n1 1 ? vote FOR='n2' | 3 | 2
+
+        monotonicity | n1 0 2 vote FOR='n2'; n2 0 2 ballot voter='n1'; n1 1 0 ?; n1 1 1 current | start | fresh
+
+        monotonicity | n1 0 2 leader; n2 0 ? current; n1 1 2 current vote=0 | 2 | 1";
+    let events = subset(&["leader", "vote", "ballot", "current"], u16::MAX);
+    check_table(table, &Supply { early: events.clone(), events: Some(events), ..partial() });
+}
+
+#[test]
 fn a_crash_undoes_early_events() {
     let table = "
         election-safety | n1 0 2 vote FOR='n2'; n1 ? 2 vote FOR='n3' | 0 | 1

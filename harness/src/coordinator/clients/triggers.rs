@@ -89,7 +89,7 @@ impl Clients {
     /// Arms the script's due triggers, and tells it which node leads.
     pub fn arm(&mut self, now: Nanos, nodes: &Nodes) {
         let Some(script) = &mut self.source.script else { return };
-        let leader = nodes.leader().map(|at| &nodes.ids[at]);
+        let leader = nodes.known_leader().map(|at| &nodes.ids[at]);
         script.leader = self.plan.nodes.iter().position(|it| Some(it) == leader).or(script.leader);
         script.arm(now);
     }

@@ -96,7 +96,7 @@ impl Cluster<'_> {
     }
 
     pub fn leader(&self) -> Option<NodeId> {
-        let leader = self.nodes.leader().or(self.nodes.presumed_leader)?;
+        let leader = self.nodes.likely_leader()?;
         self.nodes.iter().nth(leader).map(|it| it.id.clone())
     }
 

@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 
 use super::records::{event_of, skip};
 use super::{ActiveFault, EffectState, Faults, storage};
-use crate::coordinator::event::{Action, Nanos, nanos};
+use crate::coordinator::event::{Action, Nanos, Note, nanos};
 use crate::coordinator::limits;
 use crate::coordinator::nodes::Nodes;
 use crate::coordinator::pending_fault::PendingFault;
@@ -37,7 +37,17 @@ impl Faults {
             out.extend(self.unreached(pending.kind, when.site.as_deref()));
         }
 
-        let leader = nodes.leader().and_then(|at| nodes.iter().nth(at)).map(|it| it.id.clone());
+        let has_target = pending.is_scripted && !pending.targets.is_empty();
+        if pending.kind.name == "partition-leader"
+            && !has_target
+            && nodes.is_leader_guessed()
+            && nodes.ids.len() > 1
+        {
+            out.push(Action::Note(Note::GuessedLeader));
+        }
+
+        let leader =
+            nodes.known_leader().and_then(|at| nodes.iter().nth(at)).map(|it| it.id.clone());
         let (plan, impact) = match self.admitted_plan(&mut pending, leader.as_ref(), nodes) {
             Ok(admitted) => admitted,
             Err(Skip(why)) => return out.push(skip(pending, now, SkipReason::Other(why))),

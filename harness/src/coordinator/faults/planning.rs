@@ -40,7 +40,9 @@ impl Faults {
         };
         let (members, heuristics) = (nodes.byzantine.members(views), self.plan.heuristics);
         let is_target = |at: &usize| *at < members.len();
-        let preferred = targets.first().or(pending.actor.as_ref());
+        // The events that name the leader also fire triggers, most of them on other nodes.
+        let is_for_leader = kind.name == "partition-leader" && nodes.have_elections();
+        let preferred = targets.first().or(pending.actor.as_ref().filter(|_| !is_for_leader));
         let mut trigger_node =
             preferred.and_then(|id| nodes.member(id)).and_then(position).filter(is_target);
         if !heuristics.has(Heuristic::LeaderBias) && !pending.is_scripted {
@@ -60,8 +62,8 @@ impl Faults {
             // where the node is killed.
             can_halt: self.plan.can_halt && pending.cause.site().is_none(),
             leader: nodes
-                .leader()
-                .or(nodes.presumed_leader.filter(|at| *at < members.len()))
+                .known_leader()
+                .or(nodes.likely_leader().filter(|at| *at < members.len()))
                 .and_then(position)
                 .filter(is_target),
             previous_leader: nodes.previous_leader().and_then(position).filter(is_target),

@@ -62,7 +62,7 @@ impl Faults {
         };
 
         // The leader must keep writing, or its followers would have nothing to acknowledge.
-        let leader = nodes.leader().or(nodes.presumed_leader).and_then(|at| nodes.iter().nth(at));
+        let leader = nodes.likely_leader().and_then(|at| nodes.iter().nth(at));
         let spared =
             leader.map(|it| &it.id).or(plan.targets.first()).filter(|_| plan.targets.len() > 1);
         let script = update!(ScriptedFault {

@@ -256,6 +256,7 @@ impl Recorder {
                 });
             }
             Note::Breach { node, kind, what } => self.breach(time, node, kind, what),
+            Note::GuessedLeader => manifest.internal.guessed_leader = true,
             Note::Overloaded(intervals) => manifest.internal.host_overloaded = Some(intervals),
             Note::States(results) => manifest.internal.states = Some(results),
             Note::Silences(all) => manifest.internal.silences = Some(all),

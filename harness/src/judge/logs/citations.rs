@@ -17,7 +17,7 @@ use crate::words::truncate;
 /// A picture has this many indexes, and as many terms.
 const COLUMNS: usize = 16;
 /// The last of them is this far beyond the violation.
-const AFTER: u64 = 4;
+pub const AFTER: u64 = 4;
 const QUOTE_CHARS_MAX: usize = 2_000;
 
 /// A sentence for each witness, which quotes its line, and a picture.

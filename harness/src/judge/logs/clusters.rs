@@ -157,7 +157,7 @@ impl<'a> Cluster<'a> {
 
     /// Puts the cluster's name before a text.
     pub fn about(&self, text: &str) -> String {
-        if self.name.is_empty() { text.to_owned() } else { format!("{}: {text}", self.name) }
+        about(&self.name, text)
     }
 
     /// Why the lines may be those of several clusters or nodes, which would accuse each other.
@@ -250,17 +250,33 @@ impl<'a> Cluster<'a> {
 
     /// A segment of a node that no chain of votes and voters connects with the first nodes.
     fn second_circle(&self) -> Option<&'a Segment> {
-        let mut circles: Vec<BTreeSet<&NodeId>> = Vec::new();
+        let mut circles = Circles::default();
         for (node, parts) in &self.nodes {
-            let mut own =
-                BTreeSet::from_iter(parts.iter().flat_map(|it| &it.segment.named).chain([node]));
-            let joined = Vec::from_iter(circles.extract_if(.., |it| !it.is_disjoint(&own)));
-            own.extend(joined.into_iter().flatten());
-
             let has_voters = parts.iter().any(|it| !it.segment.first.voters.is_empty());
-            circles.extend((own.len() > 1 || has_voters).then_some(own));
+            circles.add(
+                parts.iter().flat_map(|it| &it.segment.named).chain([node]).collect(),
+                has_voters,
+            );
         }
-        circles.get(1)?.iter().find_map(|node| Some(self.nodes.get(*node)?[0].segment))
+        circles.0.get(1)?.iter().find_map(|node| Some(self.nodes.get(*node)?[0].segment))
+    }
+}
+
+/// Puts a cluster's name, which may be empty, before a text.
+pub fn about(name: &str, text: &str) -> String {
+    if name.is_empty() { text.to_owned() } else { format!("{name}: {text}") }
+}
+
+/// The sets of nodes that name each other.
+#[derive(Default)]
+pub struct Circles<'a>(pub Vec<BTreeSet<&'a NodeId>>);
+
+impl<'a> Circles<'a> {
+    /// Adds a node with those that it names. By itself, it is a circle only if its voters are known.
+    pub fn add(&mut self, mut named: BTreeSet<&'a NodeId>, has_voters: bool) {
+        let joined = Vec::from_iter(self.0.extract_if(.., |it| !it.is_disjoint(&named)));
+        named.extend(joined.into_iter().flatten());
+        self.0.extend((named.len() > 1 || has_voters).then_some(named));
     }
 }
 

@@ -10,10 +10,13 @@ use serde::Deserialize as _;
 
 use super::envelopes::{Envelopes, LINE_BYTES_MAX, Message};
 use super::file::LogFile;
+use super::library::Records;
 use super::sections::Sections;
 use super::segments::{Replica, Route, Segment, route};
 use super::spool::Spool;
+use crate::observe::library::recognise;
 use crate::observe::state_text::each_state;
+use crate::system::observer::Library;
 
 /// Each restart, gap and file begins a segment, which takes about 1 KB.
 const SEGMENTS_MAX: usize = 500_000;
@@ -24,6 +27,8 @@ struct Reading {
     /// The unterminated lines of standard output and standard error.
     partial: [Vec<u8>; 2],
     number: u64,
+    /// Any further line is unterminated.
+    has_ended: bool,
     envelopes: Envelopes,
     /// The first two containers that have printed state lines.
     containers: BTreeSet<String>,
@@ -49,9 +54,18 @@ pub struct Collector {
     pub(super) failure: Option<String>,
     /// Whether any line has the field `node`.
     pub names_nodes: bool,
+    /// Takes the lines of a library instead.
+    pub(super) records: Option<Records>,
+    /// The library of a line that preceded all wanted lines.
+    pub(super) recognised: Option<Library>,
 }
 
 impl Collector {
+    /// Collects the standard lines of a library, or else state lines.
+    pub fn of(library: Option<Library>) -> Collector {
+        Collector { records: library.map(Records::new), ..Collector::default() }
+    }
+
     /// Begins a file, which receives the following bytes.
     pub fn begin(&mut self, path: &Path) {
         self.end_file();
@@ -59,6 +73,7 @@ impl Collector {
     }
 
     pub(super) fn end_file(&mut self) {
+        self.reading.has_ended = true;
         for partial in std::mem::take(&mut self.reading.partial) {
             self.line(&partial);
         }
@@ -108,6 +123,18 @@ impl Collector {
                 "{}: journalctl has omitted a long message: pass it --all",
                 self.place()
             ));
+        }
+
+        if self.count == 0 && self.recognised.is_none() {
+            self.recognised = recognise(&message.text);
+        }
+        if let Some(records) = &mut self.records {
+            let Reading { number, has_ended, .. } = self.reading;
+            match records.push(self.files.len().saturating_sub(1), number, has_ended, &message) {
+                Ok(count) => self.count = count,
+                Err(why) => self.failure = Some(why),
+            }
+            return;
         }
 
         // The tests in one container do not end a cluster that runs in others.

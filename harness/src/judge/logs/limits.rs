@@ -25,7 +25,7 @@ pub struct Limits {
     cases: BTreeMap<&'static str, Cases>,
     /// By check, the most that the lines of an active cluster lack for it.
     fields: BTreeMap<String, String>,
-    coverage: Coverage,
+    pub coverage: Coverage,
 }
 
 impl Limits {

@@ -3,6 +3,8 @@
 //! The [`Collector`] reads each file once, and sorts its lines into `segments`. Those form
 //! `clusters`, whose `replay` feeds the same deriver and checker as a run's observer. Timestamps
 //! and the order of different nodes' lines are never used.
+//!
+//! The standard lines of a Raft `library` take the place of state lines if the user names it.
 
 mod citations;
 mod clusters;
@@ -10,6 +12,7 @@ mod collector;
 mod envelopes;
 mod file;
 mod invariants;
+mod library;
 mod limits;
 mod names;
 mod replay;
@@ -29,10 +32,12 @@ use results::history::HistorySource;
 use results::{BudgetLimits, RunVerdict};
 
 pub use collector::Collector;
+pub use library::LEADERS;
 pub use verdict::{CLUSTERS, LINES, VIOLATED};
 
 use super::watch::Watch;
 use super::{JudgeError, Options};
+use crate::system::observer::Library;
 
 /// The default budget. A pipe lasts as long as its tests, and the check itself is linear.
 const TIME_MAX: Duration = Duration::from_hours(24);
@@ -59,6 +64,8 @@ impl Excuses for () {
 #[derive(Default)]
 pub struct Logs {
     pub files: Vec<HistorySource>,
+    /// The library whose standard lines are judged.
+    pub library: Option<Library>,
     /// Whether logs without a violation need a picture too.
     pub is_drawn: bool,
     /// Set by [`Logs::judge`].
@@ -74,7 +81,8 @@ impl Logs {
     /// A file cannot be read, or none has a state line.
     pub fn judge(&self, options: Options, known: &dyn Excuses) -> Result<RunVerdict, JudgeError> {
         let limits = options.limits.unwrap_or_else(Logs::default_budget);
-        let (watch, mut collector) = (Watch::start(limits, options.at_once), Collector::default());
+        let (watch, mut collector) =
+            (Watch::start(limits, options.at_once), Collector::of(self.library));
         for file in &self.files {
             collector.begin(file.name());
             match (
@@ -88,10 +96,16 @@ impl Logs {
             }
         }
 
+        collector.end_file();
+        let found = collector.recognised;
         let judged = collector.judge(self.is_drawn, known, &|| watch.should_stop());
         let (mut verdict, pictures) = judged.ok_or_else(|| JudgeError::History {
             path: self.files[0].name().to_owned(),
-            problem: format!("neither a history nor a log with state lines, `{MARKER} {{…}}`"),
+            problem: match (found, self.library) {
+(Some(found), _) => format!("a log of the library {0}: to check the elections of one cluster, pass all its logs with --library {0}", found.name()),
+(None, Some(library)) => format!("no line of {}, which logs its elections at the level `info`", library.name()),
+(None, None) => format!("neither a history nor a log with state lines, `{MARKER} {{…}}`"),
+},
         })?;
         self.pictures.get_or_init(|| pictures);
         super::add_duration(&mut verdict, watch.began().elapsed());

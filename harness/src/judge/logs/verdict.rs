@@ -11,9 +11,10 @@ use results::evidence::Evidence;
 use results::{Check, CheckVerdict, RunVerdict};
 
 use super::citations::{Citations, cite};
-use super::clusters::{self, Cluster};
+use super::clusters::{self, Cluster, about};
 use super::collector::Collector;
 use super::file::LogFile;
+use super::library::{self, Group};
 use super::limits::Limits;
 use super::replay::Replay;
 use super::{Excuses, invariants};
@@ -36,7 +37,11 @@ const LINES_PER_TORN: u64 = 100;
 
 const TO_DO: &str = "Compare the lines with \"State lines\" in PROTOCOL.md.";
 
+const RESTORED: &str = "A forced new cluster or a restored backup looks the same. If there was one, check the logs before and after it separately.";
 const FORGED: &str = "If this test forges states or messages, skip it with --known. If it deletes a node's data, print `fresh`.";
+
+/// Finds the lines behind a violation, and may add to its text.
+type Cite<'a> = &'a dyn Fn(&mut Violation, &mut Replay) -> io::Result<Citations>;
 
 struct Judge<'a> {
     files: &'a [LogFile],
@@ -71,6 +76,8 @@ impl Collector {
 
         let usable = if self.failure.is_none() { &self.segments[..] } else { &[] };
         let clusters = clusters::of(usable, &self.files);
+        let records = self.records.as_ref().filter(|_| self.failure.is_none());
+        let groups = records.map(|it| it.groups(&self.files)).unwrap_or_default();
         let mut judge = Judge {
             files: &self.files,
             known,
@@ -100,6 +107,8 @@ impl Collector {
         }
 
         let judged = clusters.iter().try_for_each(|it| judge.add(it, should_stop));
+        let judged =
+            judged.and_then(|()| groups.iter().try_for_each(|it| judge.add_group(it, should_stop)));
         match judged.and_then(|()| if is_drawn { judge.draw_longest(&clusters) } else { Ok(()) }) {
             Err(_) if should_stop() => {
                 judge.problems.push("the check was interrupted, or its budget ran out".to_owned())
@@ -108,10 +117,18 @@ impl Collector {
             Ok(()) => {}
         }
 
-        let pictures = std::mem::take(&mut judge.pictures);
-        let mut verdict = judge.finish();
+        let mut pictures = std::mem::take(&mut judge.pictures);
+        let mut verdict = judge.finish(self.records.is_some());
+        if let Some(longest) = groups.iter().max_by_key(|it| it.lines()) {
+            if pictures.is_empty() {
+                pictures.push(longest.picture(Focus::default()));
+            }
+            verdict
+                .stats
+                .insert(library::LEADERS.to_owned(), library::leaders(&pictures[0]).into());
+        }
         verdict.stats.insert(LINES.to_owned(), self.count.into());
-        verdict.stats.insert(CLUSTERS.to_owned(), clusters.len().into());
+        verdict.stats.insert(CLUSTERS.to_owned(), (clusters.len() + groups.len()).into());
         Some((verdict, pictures))
     }
 }
@@ -124,7 +141,7 @@ impl Judge<'_> {
             let skipped = Outcome::Skipped {
                 why: "--known skips all clusters that could show it".to_owned(),
             };
-            Invariant::ALL.into_iter().for_each(|it| self.add_outcome(cluster, it, &skipped));
+            Invariant::ALL.into_iter().for_each(|it| self.add_outcome(&cluster.name, it, &skipped));
             return Ok(());
         }
 
@@ -136,45 +153,87 @@ impl Judge<'_> {
             return Ok(());
         }
 
-        let mut checked = invariants::check(cluster, &mut self.replay, self.files, should_stop)?;
+        let checked = invariants::check(cluster, &mut self.replay, self.files, should_stop)?;
         self.limits.add(cluster, &checked, self.files);
 
         if checked.findings.iter().any(|it| it.outcome == Outcome::Valid) {
             self.problems.extend(cluster.missing_leader().map(|it| cluster.about(&it)));
         }
 
-        let is_violated = checked.findings.iter().any(|it| !it.violations.is_empty());
-        if is_violated && self.known.accepts(&labels, &violations(cluster, &checked.findings)) {
-            self.limits.note("violations that --known accepts", 1, || cluster.name.clone());
-            for judged in checked.findings.iter_mut().filter(|it| !it.violations.is_empty()) {
+        let (files, is_shifted) = (self.files, checked.fields.count_from_zero());
+        let is_test = cluster.parts().any(|it| it.segment.section.begins > 0);
+        self.add_findings(
+            &cluster.name,
+            &labels,
+            checked.findings,
+            is_test.then_some(FORGED),
+            &|violation, replay| {
+                violation.why.extend(is_shifted.then_some(" (indexes are counted from 1 here)"));
+                cite(cluster, &violation.events, violation.focus, replay, files)
+            },
+        )
+    }
+
+    fn add_group(&mut self, group: &Group<'_>, should_stop: &dyn Fn() -> bool) -> io::Result<()> {
+        if should_stop() {
+            return Err(io::ErrorKind::Interrupted.into());
+        }
+
+        match group.judge(&mut self.limits) {
+            Ok(mut judged) => {
+                let findings = std::mem::take(&mut judged.findings);
+                self.add_findings(&group.name, "", findings, Some(RESTORED), &|violation, _| {
+                    Ok(judged.cite(group, violation))
+                })
+            }
+            Err(why) => {
+                self.problems.push(about(&group.name, &why));
+                Ok(())
+            }
+        }
+    }
+
+    /// Adds the results of the cluster with this name.
+    fn add_findings(
+        &mut self,
+        name: &str,
+        labels: &str,
+        mut all: Vec<Judgement>,
+        to_do: Option<&str>,
+        cite: Cite<'_>,
+    ) -> io::Result<()> {
+        all.iter_mut()
+            .flat_map(|it| &mut it.violations)
+            .for_each(|it| it.why = about(name, &it.why));
+        let is_violated = all.iter().any(|it| !it.violations.is_empty());
+        if is_violated && self.known.accepts(labels, &violations(name, &all)) {
+            self.limits.note("violations that --known accepts", 1, || name.to_owned());
+            for judged in all.iter_mut().filter(|it| !it.violations.is_empty()) {
                 judged.violations.clear();
                 judged.outcome = Outcome::Skipped { why: "its violations are known".to_owned() };
             }
         }
 
-        let is_shifted = checked.fields.count_from_zero();
         let mut names = Vec::new();
-        for (invariant, judged) in Invariant::ALL.into_iter().zip(checked.findings) {
+        for (invariant, judged) in Invariant::ALL.into_iter().zip(all) {
             let extent = &mut self.extents[invariant as usize];
             *extent = judged.extent.max(*extent);
-
             match judged.violations.is_empty() {
-                true => self.add_outcome(cluster, invariant, &judged.outcome),
+                true => self.add_outcome(name, invariant, &judged.outcome),
                 false => names.push(invariant.name()),
             }
             for violation in judged.violations {
-                self.add_violation(cluster, invariant, violation, is_shifted)?;
+                self.add_violation(invariant, violation, to_do, cite)?;
             }
         }
-
-        self.violated.extend((!names.is_empty()).then(|| cluster.about(&names.join(", "))));
+        self.violated.extend((!names.is_empty()).then(|| about(name, &names.join(", "))));
         Ok(())
     }
 
-    fn add_outcome(&mut self, cluster: &Cluster<'_>, invariant: Invariant, outcome: &Outcome) {
+    fn add_outcome(&mut self, name: &str, invariant: Invariant, outcome: &Outcome) {
         let mut check = unviolated(invariant.name(), outcome);
         if check.verdict == CheckVerdict::Unknown {
-            check.reason = cluster.about(&check.reason);
+            check.reason = about(name, &check.reason);
             check.add_evidence(|it| it.to_do = Some(TO_DO.to_owned()));
         }
 
@@ -186,10 +245,10 @@ impl Judge<'_> {
 
     fn add_violation(
         &mut self,
-        cluster: &Cluster<'_>,
         invariant: Invariant,
         mut violation: Violation,
-        is_shifted: bool,
+        to_do: Option<&str>,
+        cite: Cite<'_>,
     ) -> io::Result<()> {
         let count = self.counts.entry((invariant, violation.anomaly)).or_default();
         *count += 1;
@@ -197,14 +256,9 @@ impl Judge<'_> {
             return Ok(());
         }
 
-        let Citations { sentences, picture } =
-            cite(cluster, &violation.events, violation.focus, &mut self.replay, self.files)?;
-        let is_test = cluster.parts().any(|it| it.segment.section.begins > 0);
-        let to_do = is_test.then(|| FORGED.to_owned());
+        let Citations { sentences, picture } = cite(&mut violation, &mut self.replay)?;
+        let to_do = to_do.map(str::to_owned);
         let evidence = update!(Evidence { events: sentences, to_do, ..Evidence::default() });
-
-        let shift = if is_shifted { " (indexes are counted from 1 here)" } else { "" };
-        violation.why = cluster.about(&violation.why) + shift;
         let found = finding(invariant.name(), &violation, evidence);
         self.pictures.push(update!(Picture { finding: Some(found.check.clone()), ..picture }));
         self.findings[invariant as usize].push(found);
@@ -223,7 +277,7 @@ impl Judge<'_> {
         Ok(())
     }
 
-    fn finish(mut self) -> RunVerdict {
+    fn finish(mut self, is_library: bool) -> RunVerdict {
         let mut checks = Vec::new();
         for ((all, extent), check) in self.findings.into_iter().zip(self.extents).zip(self.checks) {
             // Unusable lines and unjudged clusters may hide any violation.
@@ -244,13 +298,17 @@ impl Judge<'_> {
         let limits = self.limits.sentences(valid.map(|(invariant, _)| invariant));
         if !self.problems.is_empty() {
             let more = self.problems.len() - 1;
-            let mut check = unviolated(UNUSABLE, &Outcome::Unknown { gaps: self.problems });
+            let (name, section) = if is_library {
+                ("log-lines", "Logs of a Raft library")
+            } else {
+                (UNUSABLE, "Logs with state lines")
+            };
+            let mut check = unviolated(name, &Outcome::Unknown { gaps: self.problems });
             check
                 .reason
                 .extend((more > 0).then(|| format!(" (and {more} more: see --format json)")));
             check.add_evidence(|it| {
-                it.to_do =
-                    Some("See \"Logs with state lines\" in docs/reference/commands.md.".to_owned())
+                it.to_do = Some(format!("See \"{section}\" in docs/reference/commands.md."))
             });
             checks.push(check);
         }
@@ -264,17 +322,17 @@ impl Judge<'_> {
 }
 
 /// The violations of one cluster, without their evidence.
-fn violations(cluster: &Cluster<'_>, all: &[Judgement]) -> RunVerdict {
+fn violations(name: &str, all: &[Judgement]) -> RunVerdict {
     let mut checks = Vec::new();
     for (invariant, judged) in Invariant::ALL.into_iter().zip(all) {
-        let mut all = Vec::new();
-        for mut violation in judged.violations.iter().cloned() {
-            violation.why = cluster.about(&violation.why);
-            all.push(finding(invariant.name(), &violation, Evidence::default()));
-        }
+        let all = judged
+            .violations
+            .iter()
+            .map(|it| finding(invariant.name(), it, Evidence::default()))
+            .collect();
         checks.extend(Findings { all, examined: examined(judged.extent) }.into_check());
     }
-    RunVerdict::new(&cluster.name, checks, Vec::new())
+    RunVerdict::new(name, checks, Vec::new())
 }
 
 fn severity(check: &Check) -> u8 {

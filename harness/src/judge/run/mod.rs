@@ -68,6 +68,8 @@ use disruption::Disruption;
 use integrity::FileDamage;
 use tested::{Records, Tested};
 
+const GUESSED_LEADER: &str = "faults on the leader, which was only guessed (needs `observer.library`, a log pattern for `leader`, or `status`)";
+
 /// The stat that counts the successes between the first effective fault and the last heal.
 pub const OK_UNDER_FAULTS: &str = "ok_under_faults";
 
@@ -245,6 +247,7 @@ impl RunJudge<'_> {
         let mut uncovered: Vec<String> = uncovered.map(|check| check.reason).collect();
         uncovered.extend_from_slice(&tested.not_covered);
         uncovered.extend(parts::of(self.manifest).iter().filter_map(Part::not_covered));
+        uncovered.extend(self.manifest.internal.guessed_leader.then(|| GUESSED_LEADER.to_owned()));
         uncovered.extend(commands::not_covered(self.manifest));
         uncovered.extend(states::not_covered(self.manifest));
         uncovered.extend(actions::not_covered(self.manifest));

@@ -22,13 +22,15 @@ use super::violations::{examined, finding, unviolated};
 use crate::judge::finding::Findings;
 use crate::judge::watch::Watch;
 use crate::manifest::Manifest;
+use crate::observe::library;
+use crate::observe::state_text::without_colours;
 
 /// The invariants get this multiple of the time budget. Their cost is linear in the traces, so a
 /// long run needs more time. The limit only serves to guarantee termination.
 const BUDGET_FACTOR: u32 = 10;
 
-/// This much of a log is searched for undeclared state lines.
-const LOG_START_BYTES: u64 = 64 << 10;
+/// This much of a log is searched for lines that no observer reads.
+const LOG_START_BYTES: u64 = 256 << 10;
 
 /// A check for each invariant of the system's family, and timing statistics (null if the traces
 /// have none). `at_once` runs are judged concurrently.
@@ -88,11 +90,8 @@ pub fn check(
 
     if Observed::read(run, manifest).ok().flatten().is_some_and(|it| it.from_states) {
         checks.iter_mut().for_each(advise_on_states);
-    } else if checks.iter().all(|it| it.verdict == CheckVerdict::Skipped)
-        && prints_states(run, manifest)
-    {
-        not_covered
-            .push("the nodes' state lines, which need `observer.state_lines = true`".to_owned());
+    } else if checks.iter().all(|it| it.verdict == CheckVerdict::Skipped) {
+        not_covered.extend(unobserved_lines(run, manifest));
     }
 
     if is_raft {
@@ -120,13 +119,28 @@ fn advise_on_states(check: &mut Check) {
     check.add_evidence(|it| _ = it.to_do.get_or_insert(to_do.to_owned()));
 }
 
-/// Whether a node's log begins with state lines, although the user wants the invariants checked.
-fn prints_states(run: &RunDir, manifest: &Manifest) -> bool {
+/// The lines at the start of a node's log that an observer could read, and its setting.
+fn unobserved_lines(run: &RunDir, manifest: &Manifest) -> Option<String> {
     let mut start = Vec::new();
-    let log = manifest.nodes.first().and_then(|it| std::fs::File::open(run.node_log(it)).ok());
-    manifest.scenario.trace
-        && log.is_some_and(|it| it.take(LOG_START_BYTES).read_to_end(&mut start).is_ok())
-        && StateLine::is_in(&String::from_utf8_lossy(&start))
+    let node = manifest.nodes.first().filter(|_| manifest.scenario.trace)?;
+    std::fs::File::open(run.node_log(node))
+        .ok()?
+        .take(LOG_START_BYTES)
+        .read_to_end(&mut start)
+        .ok()?;
+
+    let start = String::from_utf8_lossy(&start);
+    if StateLine::is_in(&start) {
+        return Some("the nodes' state lines, which need `observer.state_lines = true`".to_owned());
+    }
+    let library = without_colours(&start)
+        .lines()
+        .find_map(library::recognise)
+        .filter(|_| !manifest.observed)?;
+    Some(format!(
+        "the elections in the nodes' logs, which need `observer.library = \"{}\"`",
+        library.name()
+    ))
 }
 
 /// The stat that names the properties of the system's protocol that were not checked.

@@ -10,6 +10,8 @@ use results::{BudgetLimits, ShouldStop, shown};
 use super::{Discovery, Subject, is_named_like_history, jepsen_rank};
 use crate::judge::logs::Logs;
 use crate::judge::watch::{Ended, Watch};
+use crate::observe::library;
+use crate::observe::state_text::without_colours;
 
 /// A JSON log can begin like a history, so this much of JSON and EDN is searched for state lines.
 /// Their readers reject a later one.
@@ -20,7 +22,7 @@ pub fn until_interrupted() -> ShouldStop {
     Watch::start(Logs::default_budget(), 1).for_reader()
 }
 
-pub fn is_log(source: &HistorySource, should_stop: &ShouldStop) -> bool {
+fn has_state_lines(source: &HistorySource, should_stop: &ShouldStop) -> bool {
     if source.content() != Content::History && !source.is_etcd_report(should_stop) {
         // The tests behind a pipe that is still open may yet print state lines.
         return source.contains(MARKER, u64::MAX, should_stop)
@@ -69,6 +71,29 @@ fn may_be_history(source: &HistorySource, should_stop: &ShouldStop) -> bool {
 }
 
 impl Discovery {
+    pub(super) fn is_log(&self, source: &HistorySource, should_stop: &ShouldStop) -> bool {
+        if self.library.is_none() && has_state_lines(source, should_stop) {
+            return true;
+        }
+
+        let is_history = source.content() == Content::History && source.has_operations(should_stop)
+            || source.is_etcd_report(should_stop);
+        let has_lines = self.seeks_library
+            && !is_history
+            && source.is_text(should_stop)
+            && source.any_line(should_stop, |line| {
+                let line = String::from_utf8_lossy(line);
+                let text = without_colours(&line);
+                self.library.is_some_and(|it| library::parse(it, &text).is_some())
+                    || library::recognise(&text).is_some()
+            });
+        match self.library {
+            // A pipe may have its first election beyond the peeked part.
+            Some(_) => has_lines || !is_history && !source.is_lasting(),
+            None => has_lines && !source.has_operations(should_stop),
+        }
+    }
+
     /// Like [`Discovery::add_path`], but a directory without runs is also searched for logs, and so
     /// is an archive without histories. [`Discovery::join_logs`] must follow.
     pub fn add_path_or_logs(&mut self, path: &Path) {
@@ -81,11 +106,17 @@ impl Discovery {
             return;
         }
 
-        let mut again = Discovery { seeks_logs: true, ..Discovery::default() };
+        let seeks_library = found.is_empty() || self.library.is_some();
+        let mut again = Discovery {
+            seeks_logs: true,
+            seeks_library,
+            library: self.library,
+            ..Discovery::default()
+        };
         again.add_path(path);
         let should_stop = &until_interrupted();
         if !found.is_empty() {
-            again.logs.retain(|it| it.any_line(should_stop, is_well_formed));
+            again.logs.retain(|it| seeks_library || it.any_line(should_stop, is_well_formed));
             self.skipped.retain(|it| {
                 !again.logs.iter().any(|log| it.split(" (").next() == Some(&shown(log.name())))
             });
@@ -115,6 +146,7 @@ impl Discovery {
         budget: Option<BudgetLimits>,
         watch: &Arc<Watch>,
     ) {
+        self.seeks_library = true;
         // Tests that fail to build leave their log empty, which is no valid history.
         let are_empty_logs =
             !expects_history && self.subjects.iter().all(|it| is_empty_log(it.path()));
@@ -139,18 +171,24 @@ impl Discovery {
         }
 
         let should_stop = &until_interrupted();
+        let lines = if self.library.is_some() { "elections" } else { "state lines" };
         self.subjects.retain(|subject| {
             let is_other =
                 matches!(subject, Subject::History(it) if !may_be_history(it, should_stop));
             let note =
-                || format!("{} (no state lines found, and no operations)", shown(subject.path()));
+                || format!("{} (no {lines} found, and no operations)", shown(subject.path()));
             self.skipped.extend(is_other.then(note));
             !is_other
         });
         files.sort_by(|a, b| a.name().cmp(b.name()));
         files.dedup_by(|a, b| a.name() == b.name());
         self.has_directory &= !self.subjects.is_empty();
-        self.subjects.push(Subject::Logs(Logs { files, is_drawn, ..Logs::default() }));
+        self.subjects.push(Subject::Logs(Logs {
+            files,
+            is_drawn,
+            library: self.library,
+            ..Logs::default()
+        }));
     }
 
     /// Adds a file to the logs if it is one. Returns what remains to be judged as a history.
@@ -170,7 +208,7 @@ impl Discovery {
         // Tests that fail to build leave their pipe empty, which is no valid history.
         let is_empty_pipe = !named.is_lasting() && source.is_empty();
         let should_stop = &until_interrupted();
-        if !is_empty_pipe && !is_log(&source, should_stop) {
+        if !is_empty_pipe && !self.is_log(&source, should_stop) {
             return Ok(Some(source));
         }
 

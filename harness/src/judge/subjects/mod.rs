@@ -80,6 +80,10 @@ pub struct Discovery {
     /// Whether files are searched for state lines, and those that have some.
     seeks_logs: bool,
     logs: Vec<HistorySource>,
+    /// The library whose standard lines are to be judged.
+    pub library: Option<crate::system::observer::Library>,
+    /// Whether a library's lines make a file a log.
+    seeks_library: bool,
 }
 
 impl Discovery {
@@ -247,7 +251,7 @@ impl Discovery {
     fn file(&mut self, path: &Path, source: Option<HistorySource>) {
         let may_be_log = self.seeks_logs && !is_named_like_archive(path);
         if let Some(log) =
-            source.as_ref().filter(|it| may_be_log && logs::is_log(it, &logs::until_interrupted()))
+            source.as_ref().filter(|it| may_be_log && self.is_log(it, &logs::until_interrupted()))
         {
             return self.logs.push(log.clone());
         }

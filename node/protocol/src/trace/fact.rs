@@ -26,6 +26,9 @@ pub struct Fact {
     pub vote: Option<NodeId>,
     #[serde(deserialize_with = "name_or_number")]
     pub cand: Option<NodeId>,
+    /// In a `ballot` event: the node whose vote has arrived.
+    #[serde(deserialize_with = "name_or_number")]
+    pub voter: Option<NodeId>,
     pub cand_last_idx: Option<u64>,
     pub cand_last_term: Option<u64>,
     pub granted: Option<bool>,
@@ -122,6 +125,8 @@ impl Fact {
             ("leader", _) => "leads the term".into(),
             ("vote", _) if self.granted == Some(true) => format!("grants its {vote}"),
             ("vote", _) if self.granted == Some(false) => format!("refuses its {vote}"),
+            ("ballot", _) => "receives a vote".into(),
+            ("current", _) => "is in the term".into(),
             ("hard", _) => "persists its term".into(),
             ("step", _) => format!("becomes {}", self.role.as_deref().unwrap_or("another role")),
             ("append", _) => "holds entries".into(),
@@ -148,6 +153,7 @@ impl fmt::Display for Fact {
         let entry = |entry: &Entry| format!("{} (term {})", entry.0, entry.1);
         let fields = [
             field(" to", self.cand.iter().chain(&self.to)),
+            field(" from", &self.voter),
             field(" from index", self.from_idx),
             field(" from index", self.ents.first().map(entry)),
             field(" to", self.ents.last().map(entry)),

@@ -1,0 +1,72 @@
+//! The lines that Raft libraries log by default, for runs and for `check`.
+//!
+//! A line precedes the fsync of what it reports, so all events are early.
+
+mod formats;
+mod replica;
+
+use protocol::NodeId;
+
+pub use formats::{parse, recognise};
+pub use replica::{Replica, Step};
+
+/// Why a run or log has no verdict if it has [`Says::WinsUnknownTerm`].
+pub const NO_TERM: &str = "`election won` has no term, which hashicorp/raft logs only from 1.3.10";
+
+/// A line that concerns elections.
+#[derive(Debug)]
+pub struct Line {
+    /// The id of its replica. For hashicorp/raft, it is an address, and need not be unique.
+    pub own: Option<NodeId>,
+    pub group: Option<String>,
+    /// The logger, if it is that of a known product.
+    pub logger: Option<&'static str>,
+    /// The replica's current term.
+    pub term: Option<u64>,
+    /// The other replicas that it names.
+    pub peers: Vec<NodeId>,
+    pub says: Says,
+}
+
+/// The last entry of a log.
+#[derive(Clone, Copy, Debug)]
+pub struct End {
+    term: u64,
+    index: u64,
+}
+
+#[derive(Debug)]
+pub enum Says {
+    /// The replica has loaded its state. `is_blank`: that may be the state of a new group.
+    Starts {
+        commit: Option<u64>,
+        is_blank: bool,
+    },
+    /// `peers` are its voters.
+    Configures,
+    Becomes(&'static str),
+    /// It asks for pre-votes or votes in the next term.
+    Proposes,
+    /// It asks for votes in this term.
+    Requests(End),
+    /// It answers or ignores a request, while it has the vote `held`.
+    Answers {
+        held: NodeId,
+        grant: Option<Grant>,
+    },
+    /// The vote of this replica has arrived.
+    Counts(NodeId),
+    Wins,
+    WinsUnknownTerm,
+    /// It has heard from the leader of the term.
+    Follows(NodeId),
+    Truncates(u64),
+}
+
+/// A vote other than a pre-vote.
+#[derive(Debug)]
+pub struct Grant {
+    pub candidate: NodeId,
+    own_end: End,
+    candidate_end: End,
+}

@@ -1,0 +1,29 @@
+#![no_main]
+#![allow(dead_code, unused_imports)]
+
+#[path = "../../../harness/src/observe/library/mod.rs"]
+mod library;
+
+mod system {
+    pub mod observer {
+        #[derive(Clone, Copy)]
+        pub enum Library {
+            EtcdRaft,
+            RaftRs,
+            HashicorpRaft,
+        }
+    }
+}
+
+use system::observer::Library::{EtcdRaft, HashicorpRaft, RaftRs};
+
+libfuzzer_sys::fuzz_target!(|text: &str| {
+    for format in [EtcdRaft, RaftRs, HashicorpRaft] {
+        let mut replica = library::Replica::default();
+        for line in text.lines().filter_map(|line| library::parse(format, line)) {
+            for event in replica.push(&line, &Clone::clone) {
+                serde_json::from_value::<protocol::trace::Fact>(event).unwrap();
+            }
+        }
+    }
+});
