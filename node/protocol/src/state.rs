@@ -229,6 +229,12 @@ impl StateLine {
 
 /// The rest of a log line from the brace that follows the marker.
 fn object_in(line: &str) -> Option<&str> {
+    // Readers pass a text that begins with the marker, and a search is slow to set up.
+    let rest = line.strip_prefix(MARKER).map(str::trim_ascii_start);
+    if rest.is_some_and(|it| it.starts_with('{')) {
+        return rest;
+    }
+
     let rests = line.match_indices(MARKER).map(|(at, _)| &line[at + MARKER.len()..]);
     let is_decoration = |it: char| it.is_whitespace() || it.is_ascii_punctuation() && it != '{';
     let mut rests = rests.map(|rest| rest.trim_start_matches(is_decoration));

@@ -40,6 +40,12 @@ impl Sections {
 
     pub fn read(&mut self, text: &str, number: u64) {
         let mut words = text.split_ascii_whitespace();
+        let may_announce =
+            |it: &str| it.starts_with(['=', '-']) || it == "test" || it.contains(".py::");
+        if !words.clone().next().is_some_and(may_announce) {
+            return;
+        }
+
         match [(); 4].map(|()| words.next().unwrap_or_default()) {
             ["===", "RUN", name, ""] | ["----", name, "stdout" | "stderr", "----"] => {
                 self.begin(name, number)

@@ -1,5 +1,6 @@
 //! Reads ids and indexes as libraries have them: an id may be a number, and -1 means none.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -11,6 +12,13 @@ use crate::trace::or_null;
 
 /// The index -1.
 pub const NO_INDEX: u64 = u64::MAX;
+
+const RECENT_MAX: usize = 16;
+
+thread_local! {
+    /// Each line repeats the same few ids, which would take most of its allocations.
+    static RECENT: RefCell<Vec<NodeId>> = const { RefCell::new(Vec::new()) };
+}
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Id(NodeId);
@@ -31,7 +39,18 @@ impl Visitor<'_> for IdVisitor {
     }
 
     fn visit_str<E: de::Error>(self, text: &str) -> Result<Id, E> {
-        Ok(Id(text.into()))
+        RECENT.with_borrow_mut(|recent| {
+            if let Some(known) = recent.iter().find(|it| it.as_str() == text) {
+                return Ok(Id(known.clone()));
+            }
+
+            if recent.len() == RECENT_MAX {
+                recent.clear();
+            }
+            let id = NodeId::new(text);
+            recent.push(id.clone());
+            Ok(Id(id))
+        })
     }
 
     fn visit_u64<E: de::Error>(self, number: u64) -> Result<Id, E> {
