@@ -48,7 +48,7 @@ pub(super) struct Facts {
     incarnations: BTreeMap<NodeIndex, u32>,
     /// The events at which nodes rejoined with an empty disk.
     fresh: BTreeSet<Place>,
-    /// By term, the nodes with an event in it, as a bit set.
+    /// By term, the nodes with an event or a counted vote in it, as a bit set.
     present: BTreeMap<u64, u64>,
     /// The terms in which a node was the only voter.
     sole_voters: BTreeSet<(u64, NodeIndex)>,
@@ -69,7 +69,8 @@ impl Facts {
 
     pub fn push(&mut self, place: Place, term: u64, fact: &Fact, names: &Names) {
         let node = place.node();
-        *self.present.entry(term).or_default() |= 1 << node;
+        let voter = fact.voter.as_ref().and_then(|it| names.find(it)).unwrap_or(node);
+        *self.present.entry(term).or_default() |= 1 << node | 1 << voter;
         if matches!(fact.voters.as_slice(), [only] if only == names.name(node)) {
             self.sole_voters.insert((term, node));
         }

@@ -127,7 +127,7 @@ pub fn main(arguments: &Arguments) -> u8 {
         arguments.library.filter(|_| !has_logs && arguments.paths.iter().all(|it| it.exists()))
     {
         return usage_error(&format!(
-            "no log has a line of {}, which logs its elections at the level `info`; in a run directory, name nodes/*/log",
+            "--library {} needs logs; in a run directory, name nodes/*/log",
             library.name()
         ));
     }

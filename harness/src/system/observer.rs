@@ -50,6 +50,11 @@ impl Library {
         }
     }
 
+    /// Whether the line of this event may precede the fsync. hashicorp/raft counts only a stored vote.
+    pub fn is_early(self, event: &str) -> bool {
+        self != Library::HashicorpRaft || event != "leader"
+    }
+
     /// The trace events that its lines give.
     pub fn events(self) -> &'static [&'static str] {
         match self {

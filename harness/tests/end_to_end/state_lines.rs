@@ -331,3 +331,20 @@ fn known_failures_name_a_test_or_a_signature() {
         );
     }
 }
+
+#[test]
+fn a_librarys_logs_get_advice_and_then_none_of_their_files_is_dropped() {
+    let scene = Scene::new("library-logs");
+    let slow = r#"{"level":"info","caller":"trace.go:1","msg":"trace","operation":"range","start":"2026-01-02T03:04:05Z","end":"2026-01-02T03:04:06Z"}"#;
+    scene.file(
+        "logs/a.log",
+        format!("{}\n{slow}\n", r#"{"level":"info","msg":"a1 became leader at term 5"}"#),
+    );
+    scene.file("logs/b.log", "b2 became follower at term 5\n");
+    assert!(scene.whitewater("check logs").expect(2).words().contains("--library etcd-raft"));
+    scene.whitewater("check logs --library etcd-raft --report terms.html").expect(0);
+    assert!(std::fs::read_to_string(scene.path("terms.html")).unwrap().contains("leads"));
+
+    scene.file("logs/c.log", "\0".repeat(20_000) + "c3 became leader at term 5\n");
+    scene.whitewater("check logs --library etcd-raft").expect(1);
+}

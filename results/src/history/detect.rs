@@ -81,10 +81,14 @@ pub(super) fn shows_operation(line: &[u8], number: u64) -> bool {
     /// Timed operations have no fixed word, and parsing a whole log for them would be slow.
     const PARSED_LINES: u64 = 1_000;
 
+    // etcd logs a slow request with `operation`, `start` and `end`.
+    let is_logged =
+        |it: &serde_json::Value| ["level", "caller", "msg"].iter().all(|key| it.get(key).is_some());
     let text = str::from_utf8(line).unwrap_or_default().trim();
     if number <= PARSED_LINES
         && let Ok(record) = serde_json::from_str(text.trim_matches(['[', ']', ',']))
-        && (roles::is_operation(&record) || roles::is_event(&record) && record.get("f").is_some())
+        && (roles::is_operation(&record) && !is_logged(&record)
+            || roles::is_event(&record) && record.get("f").is_some())
     {
         return true;
     }

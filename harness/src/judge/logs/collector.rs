@@ -33,7 +33,7 @@ struct Reading {
     /// The first two containers that have printed state lines.
     containers: BTreeSet<String>,
     /// By Go package.
-    sections: BTreeMap<String, Sections>,
+    sections: BTreeMap<Option<String>, Sections>,
     segments: FxHashMap<Replica, Vec<usize>>,
 }
 
@@ -130,7 +130,13 @@ impl Collector {
         }
         if let Some(records) = &mut self.records {
             let Reading { number, has_ended, .. } = self.reading;
-            match records.push(self.files.len().saturating_sub(1), number, has_ended, &message) {
+            match records.push(
+                self.files.len().saturating_sub(1),
+                number,
+                has_ended,
+                &message,
+                &text,
+            ) {
                 Ok(count) => self.count = count,
                 Err(why) => self.failure = Some(why),
             }

@@ -22,7 +22,7 @@ pub struct Message<'a> {
     /// The host, unit or container, if the envelope names it.
     sender: Option<String>,
     /// The Go package and test.
-    pub package: String,
+    pub package: Option<String>,
     pub test: Option<String>,
     /// The journal has printed `null` for it.
     pub is_omitted: bool,
@@ -46,7 +46,7 @@ struct Record {
     #[serde(rename = "Action")]
     action: Option<String>,
     #[serde(default, rename = "Package")]
-    package: String,
+    package: Option<String>,
     #[serde(rename = "Test")]
     test: Option<String>,
     #[serde(rename = "_HOSTNAME")]
@@ -97,7 +97,7 @@ impl Envelopes {
 
         let service = record.container.or(record.unit).unwrap_or_default();
         let sender = record.host.map(|host| format!("{host}/{service}"));
-        let writer = format!("{sender:?} {} {}", record.package, record.stream);
+        let writer = format!("{sender:?} {:?} {}", record.package, record.stream);
         let text = self.join(&writer, text.into(), continues)?;
         Some(Message {
             text,
@@ -150,7 +150,8 @@ fn cri_fields(line: &str) -> Option<(&str, &str, &str)> {
 
 /// The rest of a line after the prefix of `docker compose logs` or `kubectl logs --prefix`.
 fn after_sender(line: &str) -> &str {
-    let Some((first, rest)) = line.split_once(' ') else { return line };
+    let Some(space) = memchr::memchr(b' ', line.as_bytes()) else { return line };
+    let (first, rest) = (&line[..space], &line[space + 1..]);
     if first.starts_with("[pod/") {
         return rest;
     }

@@ -14,7 +14,7 @@ pub const ROLES_MAX: usize = 8;
 pub struct Replica {
     pub node: Option<NodeId>,
     pub origin: Option<String>,
-    pub package: String,
+    pub package: Option<String>,
     /// The test, if its runner has attributed the line to it.
     pub test: Option<std::sync::Arc<str>>,
     pub cluster: Option<String>,

@@ -95,6 +95,14 @@ impl Collector {
         for file in self.files.iter().filter(|it| it.is_truncated) {
             judge.limits.note("the rest of truncated files", 1, || results::shown(&file.path));
         }
+        for file in records.map(|it| it.silent_files(&self.files)).unwrap_or_default() {
+            let name = results::shown(&file.path);
+            judge.problems.extend(
+                file.is_truncated.then(|| format!("{name} is truncated before any election")),
+            );
+            judge.limits.note("files without the library's lines", 1, || name);
+        }
+
         let torn_max = if usable.is_empty() {
             0
         } else {

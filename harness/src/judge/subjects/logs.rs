@@ -33,6 +33,16 @@ fn has_state_lines(source: &HistorySource, should_stop: &ShouldStop) -> bool {
     source.contains(MARKER, searched, should_stop) && source.any_line(should_stop, is_state_line)
 }
 
+fn has_library_lines(source: &HistorySource, should_stop: &ShouldStop) -> bool {
+    let is_recognised = |line: &[u8]| {
+        library::recognise(&without_colours(&String::from_utf8_lossy(line))).is_some()
+    };
+    source.is_text(should_stop)
+        && !source.is_etcd_report(should_stop)
+        && !source.has_operations(should_stop)
+        && source.any_line(should_stop, is_recognised)
+}
+
 fn is_empty_log(path: &Path) -> bool {
     let is_named_so = path.extension().is_some_and(|it| it == "log" || it == "out");
     is_named_so && path.metadata().is_ok_and(|it| it.is_file() && it.len() == 0)
@@ -72,26 +82,12 @@ fn may_be_history(source: &HistorySource, should_stop: &ShouldStop) -> bool {
 
 impl Discovery {
     pub(super) fn is_log(&self, source: &HistorySource, should_stop: &ShouldStop) -> bool {
-        if self.library.is_none() && has_state_lines(source, should_stop) {
-            return true;
+        // Only the collector can open every envelope, so it gets all other files.
+        if self.library.is_some() {
+            return !source.is_etcd_report(should_stop) && !source.has_operations(should_stop);
         }
-
-        let is_history = source.content() == Content::History && source.has_operations(should_stop)
-            || source.is_etcd_report(should_stop);
-        let has_lines = self.seeks_library
-            && !is_history
-            && source.is_text(should_stop)
-            && source.any_line(should_stop, |line| {
-                let line = String::from_utf8_lossy(line);
-                let text = without_colours(&line);
-                self.library.is_some_and(|it| library::parse(it, &text).is_some())
-                    || library::recognise(&text).is_some()
-            });
-        match self.library {
-            // A pipe may have its first election beyond the peeked part.
-            Some(_) => has_lines || !is_history && !source.is_lasting(),
-            None => has_lines && !source.has_operations(should_stop),
-        }
+        has_state_lines(source, should_stop)
+            || self.seeks_library && has_library_lines(source, should_stop)
     }
 
     /// Like [`Discovery::add_path`], but a directory without runs is also searched for logs, and so
@@ -171,12 +167,12 @@ impl Discovery {
         }
 
         let should_stop = &until_interrupted();
-        let lines = if self.library.is_some() { "elections" } else { "state lines" };
+
         self.subjects.retain(|subject| {
             let is_other =
                 matches!(subject, Subject::History(it) if !may_be_history(it, should_stop));
             let note =
-                || format!("{} (no {lines} found, and no operations)", shown(subject.path()));
+                || format!("{} (no state lines found, and no operations)", shown(subject.path()));
             self.skipped.extend(is_other.then(note));
             !is_other
         });

@@ -23,6 +23,12 @@ pub fn parse(library: Library, text: &str) -> Option<Line> {
     }
 }
 
+/// Whether a line may hold several elections, as a JSON array does.
+pub fn is_unreadable(text: &str) -> bool {
+    (text.len() > LINE_BYTES_MAX || text.starts_with("[{"))
+        && ["became leader at term ", "election won"].iter().any(|it| text.contains(it))
+}
+
 /// The library that has printed a line, if the line is characteristic of one.
 pub fn recognise(text: &str) -> Option<Library> {
     [Library::RaftRs, Library::EtcdRaft, Library::HashicorpRaft]
@@ -37,9 +43,11 @@ fn etcd_raft(text: &str) -> Option<Line> {
         line.peers = ids(after(rest, "[peers: [")?.split(']').next()?);
         line
     } else if let Some(rest) = after(text, " switched to configuration voters=(") {
-        // Only this line has decimal ids.
-        let voters = rest.split(')').next()?.split(' ').filter_map(number);
-        let peers = voters.map(|it| NodeId::new(format!("{it:x}"))).collect();
+        // Before etcd 3.7, these ids are decimal.
+        let voters = rest.split(')').next()?;
+        let decimal =
+            voters.split(' ').map(|it| number(it).map(|it| NodeId::new(format!("{it:x}"))));
+        let peers = decimal.collect::<Option<_>>().unwrap_or_else(|| ids(voters));
         Line { own: Some(id_before(text, " switched to")?), peers, ..bare(None, Says::Configures) }
     } else {
         etcd_election(text).or_else(|| conflict(text))?
@@ -141,6 +149,9 @@ fn hashicorp_raft(text: &str) -> Option<Line> {
     let address = |rest: &str| rest.split_once([' ', '}']).map(|it| NodeId::new(it.0));
     line.own = after(text, "Node at ").and_then(address);
     line.peers = text.split(" Address:").skip(1).filter_map(address).collect();
+    line.peers.extend(
+        after(text, " leader-address=").and_then(address).filter(|it| it.as_str().contains(':')),
+    );
     line.logger = LOGGERS.into_iter().find(|it| text.contains(it));
     Some(line)
 }

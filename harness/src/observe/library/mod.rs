@@ -1,13 +1,11 @@
 //! The lines that Raft libraries log by default, for runs and for `check`.
-//!
-//! A line precedes the fsync of what it reports, so all events are early.
 
 mod formats;
 mod replica;
 
 use protocol::NodeId;
 
-pub use formats::{parse, recognise};
+pub use formats::{is_unreadable, parse, recognise};
 pub use replica::{Replica, Step};
 
 /// Why a run or log has no verdict if it has [`Says::WinsUnknownTerm`].

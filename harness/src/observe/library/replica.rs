@@ -23,9 +23,11 @@ pub enum Step {
 pub struct Replica {
     own: Option<NodeId>,
     has_started: bool,
+    /// It started on the state of an existing group.
+    has_loaded: bool,
     /// It has taken part in an election, or heard of one.
     pub is_active: bool,
-    term: u64,
+    pub term: u64,
     vote: Option<NodeId>,
     /// The end of its log, if it campaigns in `term`.
     end: Option<End>,
@@ -34,15 +36,15 @@ pub struct Replica {
 impl Replica {
     pub fn step(&self, line: &Line) -> Step {
         let is_lower = line.term.is_some_and(|it| it < self.term);
+        let loses_state = match line.term {
+            Some(term) => is_lower || self.has_started && term == 0,
+            None => self.is_active || self.has_loaded,
+        };
         let is_other = self.own.is_some() && line.own.is_some() && self.own != line.own;
         let vote = self.vote.as_ref().filter(|_| line.term == Some(self.term));
 
         match &line.says {
-            Says::Starts { is_blank: true, .. }
-                if is_lower || self.has_started && line.term == Some(0) =>
-            {
-                Step::StartsOver
-            }
+            Says::Starts { is_blank: true, .. } if loses_state => Step::StartsOver,
             Says::Starts { .. } if self.has_started || self.is_active => Step::Restarts,
             Says::Starts { .. } => Step::Continues,
             _ if is_other => Step::Contradicts,
@@ -57,7 +59,9 @@ impl Replica {
     /// Applies a line, and returns its events. `name` gives the node that has an id.
     pub fn push(&mut self, line: &Line, name: &dyn Fn(&NodeId) -> NodeId) -> Vec<Json> {
         match line.says {
-            Says::Starts { .. } => *self = Replica { has_started: true, ..Replica::default() },
+            Says::Starts { is_blank, .. } => {
+                *self = Replica { has_started: true, has_loaded: !is_blank, ..Replica::default() }
+            }
             Says::Configures | Says::Becomes("follower") => {}
             _ => self.is_active = true,
         }
@@ -86,6 +90,7 @@ impl Replica {
                 ]
             }
             Says::Becomes(role) => vec![step(role)],
+            Says::Follows(_) => vec![json!({ "ev": "current" })],
             Says::Proposes => vec![json!({ "ev": "current" }), step("candidate")],
             Says::Requests(end) => {
                 self.end = Some(*end);
@@ -111,9 +116,7 @@ impl Replica {
                 None => vec![json!({ "ev": "leader" })],
             },
             Says::Truncates(index) => vec![json!({ "ev": "trunc", "from_idx": index })],
-            Says::Starts { .. } | Says::Configures | Says::WinsUnknownTerm | Says::Follows(_) => {
-                Vec::new()
-            }
+            Says::Starts { .. } | Says::Configures | Says::WinsUnknownTerm => Vec::new(),
         }
     }
 }

@@ -58,8 +58,10 @@ impl LibraryLines {
 
 impl Observer {
     pub(super) fn declare_library(&mut self, library: Library) {
+        let durability =
+            |it| if library.is_early(it) { Durability::Early } else { Durability::Durable };
         self.state.supplies =
-            library.events().iter().map(|it| ((*it).to_owned(), Durability::Early)).collect();
+            library.events().iter().map(|it| ((*it).to_owned(), durability(it))).collect();
         if library.events().contains(&"commit") {
             self.state.not_covered.insert(
                 "leader-completeness".to_owned(),

@@ -6,30 +6,32 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker::invariants::{
-    Invariant, Invariants, Judgement, NODES_MAX, Outcome, Supply, TraceItem, Violation, Witness,
+    Invariants, Judgement, NODES_MAX, Outcome, Supply, TraceItem, Violation, Witness,
 };
 use protocol::NodeId;
 use protocol::trace::{Fact, Head, TRACE_FORMAT, TraceEvent, TraceKind};
 use serde::Deserialize as _;
 use serde_json::{Value as Json, json};
 
-use super::{Group, Record};
+use super::doubts::SEPARATELY;
+use super::{Group, Record, times};
 use crate::judge::logs::citations::Citations;
-use crate::judge::logs::clusters::{Circles, about};
+use crate::judge::logs::clusters::about;
 use crate::judge::logs::limits::Limits;
-use crate::observe::library::{NO_TERM, Replica, Says, Step};
+use crate::observe::library::{Replica, Says, Step};
 use crate::system::observer::Library;
 
 const UNORDERED: &str = "restarts that neither timestamps nor adjacent lines put in order";
 const SILENT: &str = "members without a log";
 const UNLOGGED: &str = "missing lines, log entries, commits, reads and fsyncs";
-const SEPARATELY: &str = "check the lines of each separately";
 
 pub struct Judged<'a> {
     /// One for each invariant.
     pub findings: Vec<Judgement>,
     /// The line of each event, by node, incarnation and `seq`.
     sources: BTreeMap<NodeId, Vec<Vec<&'a Record>>>,
+    /// A line that is older than its predecessor, and not because a clock was set back.
+    pub(super) misplaced: Option<&'a Record>,
 }
 
 impl<'a> Judged<'a> {
@@ -58,7 +60,7 @@ impl<'a> Judged<'a> {
         );
     }
 
-    fn source(&self, witness: &Witness) -> &'a Record {
+    pub(super) fn source(&self, witness: &Witness) -> &'a Record {
         self.sources[&witness.node][witness.incarnation as usize][witness.seq as usize]
     }
 
@@ -98,35 +100,23 @@ impl<'a> Group<'a> {
             self.library.events().iter().filter(|it| **it != "commit").map(|it| (*it).to_owned()),
         );
         let supply = update!(Supply {
-            early: events.clone(),
+            early: events.iter().filter(|it| self.library.is_early(it)).cloned().collect(),
             unordered: events.clone(),
             events: Some(events),
             ..Supply::default()
         });
         let mut invariants = Invariants::expecting(nodes.iter().copied().cloned()).supplied(supply);
-        let mut judged = Judged { findings: Vec::new(), sources: BTreeMap::new() };
+        let mut judged = Judged { findings: Vec::new(), sources: BTreeMap::new(), misplaced: None };
         for node in self.members.keys() {
             self.replay(node, &mut judged, &mut invariants, limits)?;
         }
 
-        // A follower's line shows a victory, which counts as one of the leader's last incarnation.
-        for record in records() {
-            if let Says::Follows(leader) = &record.line.says {
-                if !judged.sources.contains_key(leader) {
-                    judged.begin_incarnation(leader);
-                }
-                judged.push(
-                    &mut invariants,
-                    leader,
-                    record,
-                    &json!({ "ev": "leader", "term": record.line.term }),
-                );
-            }
-        }
+        self.add_hearsay(&mut judged, &mut invariants);
 
         let (findings, coverage) = invariants.judge();
         judged.findings = findings;
-        self.qualify(&mut judged, &nodes)?;
+        self.check_findings(&judged, &nodes)?;
+        self.skip_if_idle(&mut judged);
 
         limits.coverage.extend(&coverage);
         limits.note(UNLOGGED, 1, String::new);
@@ -134,33 +124,6 @@ impl<'a> Group<'a> {
             limits.note(SILENT, 1, || about(&self.name, silent.as_str()));
         }
         Ok(judged)
-    }
-
-    /// Refuses the lines of different products, and of members that know nothing of each other.
-    fn check_unity(&self) -> Result<(), String> {
-        let loggers =
-            BTreeSet::from_iter(self.members.values().flatten().filter_map(|it| it.line.logger));
-        if loggers.len() > 1 {
-            return Err(format!(
-                "{} are different clusters: {SEPARATELY}",
-                Vec::from_iter(loggers).join(" and ")
-            ));
-        }
-
-        let mut circles = Circles::default();
-        for records in self.members.values() {
-            let lines = records.iter().map(|it| &it.line);
-            let has_voters = lines.clone().any(|it| {
-                matches!(it.says, Says::Configures | Says::Starts { .. }) && !it.peers.is_empty()
-            });
-            circles.add(lines.flat_map(|it| it.own.iter().chain(&it.peers)).collect(), has_voters);
-        }
-        match Vec::from_iter(circles.0.iter().filter_map(BTreeSet::first))[..] {
-            [one, other, ..] => Err(format!(
-                "no line connects {one} with {other}, as if they were in different clusters: {SEPARATELY}"
-            )),
-            _ => Ok(()),
-        }
     }
 
     fn replay(
@@ -176,6 +139,11 @@ impl<'a> Group<'a> {
         for (at, record) in records.iter().enumerate() {
             let (before, step) = (records[at.saturating_sub(1)], replica.step(&record.line));
             let goes_back = record.time.is_some() && record.time < before.time;
+            let is_lower = record.line.term.is_some_and(|it| it < replica.term);
+            if goes_back && (is_lower || before.file != record.file || step == Step::StartsOver) {
+                judged.misplaced.get_or_insert(record);
+            }
+
             let is_unrelated = match step {
                 _ if goes_back => true,
                 Step::Continues => false,
@@ -209,46 +177,54 @@ impl<'a> Group<'a> {
         Ok(())
     }
 
-    /// Withdraws the results that rest on too little.
-    fn qualify(&self, judged: &mut Judged<'a>, nodes: &BTreeSet<&NodeId>) -> Result<(), String> {
-        let violations = Vec::from_iter(judged.findings.iter().flat_map(|it| &it.violations));
-        for witness in violations.iter().flat_map(|it| &it.events) {
-            let (record, id) = (judged.source(witness), witness.node.as_str());
-            let is_headless = record.text.starts_with(id)
-                && nodes.iter().any(|it| it.as_str() != id && it.as_str().ends_with(id));
-            if record.is_cut || is_headless {
-                return Err(format!(
-                    "{}: this line shows a violation, but may be truncated: if it is whole, end it with a newline",
-                    self.place(record)
-                ));
+    /// Adds what members have logged about others, to an incarnation after all real ones.
+    fn add_hearsay(&self, judged: &mut Judged<'a>, invariants: &mut Invariants) {
+        let (mut begun, mut ballots) = (BTreeSet::new(), BTreeMap::new());
+        let mut push = |node: &'a NodeId, record: &'a Record, event: Json| {
+            if begun.insert(node) {
+                judged.begin_incarnation(node);
+            }
+            judged.push(invariants, node, record, &event);
+        };
+
+        for &record in self.members.values().flatten() {
+            let term = record.line.term;
+            match &record.line.says {
+                Says::Follows(leader) => {
+                    push(leader, record, json!({ "ev": "leader", "term": term }))
+                }
+                // A candidate counts its own vote before that is durable.
+                Says::Counts(voter) if record.line.own.as_ref() != Some(voter) => {
+                    let first = *ballots.entry((term, voter)).or_insert(record);
+                    for it in
+                        [first, record].into_iter().filter(|_| first.line.own != record.line.own)
+                    {
+                        push(
+                            voter,
+                            it,
+                            json!({ "ev": "vote", "granted": true, "term": term, "cand": it.line.own }),
+                        );
+                    }
+                }
+                _ => {}
             }
         }
+    }
 
-        let termless = self
+    fn skip_if_idle(&self, judged: &mut Judged<'a>) {
+        let has_leader = self
             .members
             .values()
             .flatten()
-            .find(|it| matches!(it.line.says, Says::WinsUnknownTerm));
-        if let Some(record) = termless.filter(|_| violations.is_empty()) {
-            return Err(format!("{}: {NO_TERM}", self.place(record)));
-        }
-
-        let why = match judged.findings[Invariant::ElectionSafety as usize].outcome {
-            _ if !self
-                .members
-                .values()
-                .flatten()
-                .any(|it| matches!(it.line.says, Says::Wins | Says::Follows(_))) =>
-            {
-                "no line shows a leader"
-            }
-            Outcome::Valid if self.members.len() == 1 => "the lines are those of one member",
-            _ => return Ok(()),
+            .any(|it| matches!(it.line.says, Says::Wins | Says::Follows(_)));
+        let why = match self.members.len() {
+            _ if !has_leader => "no line shows a leader",
+            1 => "the lines are those of one member",
+            _ => return,
         };
         for finding in judged.findings.iter_mut().filter(|it| it.violations.is_empty()) {
             finding.outcome = Outcome::Skipped { why: why.to_owned() };
         }
-        Ok(())
     }
 }
 
@@ -262,11 +238,8 @@ fn is_later(earlier: &[&Record], start: &Record) -> bool {
     let prelude = earlier.iter().rev().take_while(is_prelude).count();
     let Some(before) = earlier.iter().nth_back(prelude) else { return true };
 
-    match (&before.time, &start.time) {
-        // Dates and seconds since the epoch differ in their first digits, and cannot be compared.
-        (Some(before), Some(start)) if before != start => {
-            before < start && before[..2] == start[..2]
-        }
+    match (before.time, start.time) {
+        (Some(before), Some(start)) if before != start => times::is_before(before, start),
         _ => before.file == start.file && prelude > 0 && start.line.term.is_some(),
     }
 }

@@ -1,15 +1,16 @@
 //! Collects the standard lines of a Raft library, and sorts them by group and member.
 
+mod doubts;
 mod elections;
 mod picture;
 #[cfg(test)]
 mod tests;
+mod times;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::LazyLock;
 
+use jiff::Timestamp;
 use protocol::NodeId;
-use regex_lite::Regex;
 
 pub use picture::{LEADERS, leaders};
 
@@ -29,8 +30,8 @@ struct Record {
     file: usize,
     number: u64,
     origin: Option<String>,
-    /// The digits of its timestamp. They are compared only within a member.
-    time: Option<String>,
+    /// Timestamps are compared only within a member.
+    time: Option<Timestamp>,
     text: String,
     /// Its file ends within a number.
     is_cut: bool,
@@ -56,15 +57,25 @@ impl Records {
         Records { library, all: Vec::new() }
     }
 
-    /// Adds a message if it is the library's, and returns the number of records.
+    /// Adds a message if it is the library's, and returns the number of records. `stored` is the
+    /// message in its envelope.
     pub fn push(
         &mut self,
         file: usize,
         number: u64,
         is_unterminated: bool,
         message: &Message<'_>,
+        stored: &str,
     ) -> Result<u64, String> {
-        let text = message.text.trim();
+        // Truncation and power loss leave zeros in a log.
+        let text =
+            message.text.trim_end_matches('\0').rsplit('\0').next().unwrap_or_default().trim();
+        if library::is_unreadable(text) && !text.contains("at term %d") {
+            return Err(format!(
+                "line {number} of a log holds several records: put each on its own line"
+            ));
+        }
+
         if let Some(line) = library::parse(self.library, text)
             && !matches!(line.says, Says::Truncates(_))
         {
@@ -78,7 +89,8 @@ impl Records {
             let is_cut = is_unterminated
                 && message.text.ends_with(|it: char| it.is_ascii_digit())
                 && !text.contains(" tally=");
-            let (origin, time) = (message.origin(), time_in(text));
+            let (origin, time) =
+                (message.origin(), times::find(text).or_else(|| times::find(stored)));
             self.all.push(Record {
                 file,
                 number,
@@ -90,6 +102,11 @@ impl Records {
             });
         }
         Ok(self.all.len() as u64)
+    }
+
+    pub fn silent_files<'a>(&self, files: &'a [LogFile]) -> Vec<&'a LogFile> {
+        let with_lines = BTreeSet::from_iter(self.all.iter().map(|it| it.file));
+        (0..files.len()).filter(|it| !with_lines.contains(it)).map(|it| &files[it]).collect()
     }
 
     pub fn groups<'a>(&'a self, files: &'a [LogFile]) -> Vec<Group<'a>> {
@@ -137,18 +154,13 @@ impl Group<'_> {
 fn order<'a>(records: &[&'a Record]) -> Vec<&'a Record> {
     let mut files = Vec::from_iter(records.chunk_by(|a, b| a.file == b.file));
     files.sort_by_cached_key(|file| {
-        (file.iter().find_map(|it| it.time.as_ref()), file.iter().find_map(|it| it.line.term))
+        (file.iter().find_map(|it| it.time), file.iter().find_map(|it| it.line.term))
     });
 
     let mut seen = BTreeSet::new();
-    files.concat().into_iter().filter(|it| it.time.is_none() || seen.insert(&it.text)).collect()
-}
-
-/// Reads a date that begins with its year, or zap's seconds since the epoch.
-fn time_in(text: &str) -> Option<String> {
-    static TIME: LazyLock<Regex> = LazyLock::new(|| {
-        Regex::new(r#"(?:\d{4}[-/]\d\d[-/]\d\d[T ]\d\d:\d\d:\d\d|"ts":\d{10})(?:[.,]\d+)?"#)
-            .expect("it is valid")
-    });
-    Some(TIME.find(text)?.as_str().chars().filter(char::is_ascii_digit).collect())
+    files
+        .concat()
+        .into_iter()
+        .filter(|it| it.time.is_none() || seen.insert((it.time, &it.text)))
+        .collect()
 }

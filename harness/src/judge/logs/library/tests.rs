@@ -83,6 +83,28 @@ fn a_counted_vote_must_survive_a_restart() {
 #[test]
 fn two_leaders_are_accused_only_within_one_group() {
     let with = |rival| [log(1, VOTER), log(1, rival)];
+    expect(
+        EtcdRaft,
+        &[log(1, WINNER), log(1, "1c received MsgVoteResp from 1b at term 12")],
+        Violation,
+        "double vote",
+    );
+    expect(
+        EtcdRaft,
+        &with("2a switched to configuration voters=(2a 2b); 2a became leader at term 12"),
+        Unknown,
+        "different clusters",
+    );
+    expect(
+        EtcdRaft,
+        &[
+            log(1, VOTER),
+            log(0, "raft.node: 1b elected leader 1c at term 12")
+                + &log(2, "1b became follower at term 13"),
+        ],
+        Unknown,
+        "back in time",
+    );
     expect(EtcdRaft, &with("1c became leader at term 12"), Violation, "term 12: 1a and 1c");
     expect(
         EtcdRaft,
@@ -161,7 +183,17 @@ fn hashicorp_raft_proves_a_term_only_with_its_victory() {
         Valid,
         "term 4: a:1",
     );
-    expect(HashicorpRaft, &[node("[::]", won), node("[::]", won)], Violation, "two-leaders");
+    expect(HashicorpRaft, &[node("[::]", won), node("[::]", won)], Unknown, "a copy");
+    expect(HashicorpRaft, &[node("a", won), node("b", won)], Violation, "two-leaders");
+    let restarted = |index: u32, host: &str| {
+        let start = format!(
+            "initial configuration: index={index} servers=[]; entering candidate state: node=\"Node at {host}:1 [Candidate]\" term=2"
+        );
+        [node("a", won) + &log(2, &start), node("b", "")]
+    };
+    expect(HashicorpRaft, &restarted(1, "a"), Violation, "back in term 1");
+    expect(HashicorpRaft, &restarted(1, "c"), Unknown, "another node's line");
+    expect(HashicorpRaft, &restarted(0, "a"), Unknown, "without its state");
     expect(HashicorpRaft, &[node("a", won), node("a", won)], Unknown, "one member");
     expect(HashicorpRaft, &[node("a", won), node("b", "election won: tally=2")], Unknown, "1.3.10");
     expect(
