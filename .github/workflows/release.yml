@@ -17,6 +17,12 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: rustup toolchain install stable --profile minimal && rustup default stable
+      - name: Install Redis and allow user namespaces, for the trial of the tracer
+        if: runner.arch == 'X64'
+        run: |
+          sudo apt-get update
+          sudo apt-get install -y redis-server
+          sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/archive
       - uses: actions/upload-artifact@v7
         with:
