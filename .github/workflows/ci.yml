@@ -27,8 +27,11 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ strategy.job-index }}
+      - name: Install gdb, without which the debugger's tests are skipped
+        if: startsWith(matrix.steps, 'test') || matrix.steps == 'nightly'
+        run: sudo apt-get update && sudo apt-get install -y gdb
       - if: matrix.steps == 'nightly'
-        run: sudo apt-get update && sudo apt-get install -y gcc-aarch64-linux-gnu
+        run: sudo apt-get install -y gcc-aarch64-linux-gnu
       - name: Allow user namespaces, which Ubuntu 24.04 restricts
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - name: Fail if the tracer's tests would be skipped

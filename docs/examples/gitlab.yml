@@ -7,7 +7,8 @@ soak:
     - if: $CI_PIPELINE_SOURCE == "schedule" && $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
   # Earlier nights. GitLab keeps the caches of protected branches apart from the others.
   cache:
-    key: soak-$CI_DEFAULT_BRANCH
+    # A key must not contain a slash, which a branch's name may.
+    key: soak-$CI_COMMIT_REF_SLUG
     when: always
     paths:
       - earlier
