@@ -88,7 +88,7 @@ fn section(picture: &Picture) -> Markup {
             p .reason { (Shown(&check.reason)) }
             ul { @for line in &Evidence::of(check).events { li { code { (Shown(line)) } } } }
         } @else {
-            h2 { "The end of the longest cluster " (Shown(&picture.title)) }
+            h2 { "The last lines " (Shown(&picture.title)) }
         }
         @if !picture.logs.is_empty() {
             h3 { "Logs" }
@@ -97,7 +97,7 @@ fn section(picture: &Picture) -> Markup {
         }
         h3 { "Terms" }
         (terms(picture))
-        p .hint { "An arrow is a vote. A dash is a term in which no line shows one." }
+        p .hint { "An arrow is a vote. A dash is a term in which no line shows one. A cell is not in time order." }
     }
 }
 
@@ -134,7 +134,7 @@ fn terms(picture: &Picture) -> Markup {
     let all = picture.terms.values().flat_map(|it| it.keys().copied()).collect();
     html! {
         table .grid {
-            (header("term", &all, picture.focus.term))
+            (header("node ↓ term →", &all, picture.focus.term))
             @for (node, own) in &picture.terms {
                 tr {
                     th { (Shown(node.as_str())) }

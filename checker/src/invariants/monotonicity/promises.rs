@@ -107,7 +107,10 @@ impl Promises {
                 let witness = |place, term, what| Witness::new(&cluster.names, place, Some(term), what);
                 let mut events = Vec::from_iter((voter != candidate).then(|| witness(cast, *term, format!("votes for {candidate}"))));
                 events.push(witness(self.counted[vote], *term, format!("counts the vote of {voter}")));
-                let why = format!("{candidate} counted the vote of {voter} in term {term}, but after a restart {voter} {loss}");
+                let why = match voter == candidate {
+true => format!("node {voter} won term {term} with its own vote, but after a restart it {loss}"),
+false => format!("node {candidate} counted the vote of node {voter} in term {term}, but after a restart that voter {loss}"),
+};
                 events.push(witness(state.place, state.term, loss));
                 Violation::new(why, events, Focus::term(*term))
             });

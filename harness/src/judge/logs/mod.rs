@@ -103,7 +103,7 @@ impl Logs {
             path: self.files[0].name().to_owned(),
             problem: match (found, self.library) {
 (Some(found), _) => format!("a log of the library {0}: to check the elections of one cluster, pass all its logs with --library {0}", found.name()),
-(None, Some(library)) => format!("no line of {}, which logs its elections at the level `info`", library.name()),
+(None, Some(library)) => format!("no line of {}, which must log at the level `info`, with all keys in each line", library.name()),
 (None, None) => format!("neither a history nor a log with state lines, `{MARKER} {{…}}`"),
 },
         })?;

@@ -103,7 +103,7 @@ impl Observer {
         if let Some(name) =
             self.library.as_ref().filter(|it| !it.has_lines).map(|it| it.library.name())
         {
-            self.fail(format!("no node printed a line of {name}: they must log at the level `info`, to standard output or standard error"));
+            self.fail(format!("no node printed a line of {name}: they must log at the level `info`, to standard output or standard error, with all keys in each line"));
         }
     }
 }

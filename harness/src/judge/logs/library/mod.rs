@@ -76,8 +76,11 @@ impl Records {
             ));
         }
 
+        // The traces of a run, beside its logs, quote their lines.
+        let is_quoted = text.starts_with('{') && text.contains("\"t_ns\":");
         if let Some(line) = library::parse(self.library, text)
             && !matches!(line.says, Says::Truncates(_))
+            && !is_quoted
         {
             if self.all.len() == RECORDS_MAX {
                 return Err(format!(

@@ -160,7 +160,12 @@ fn keys_tell_the_groups_and_pre_votes_of_raft_rs() {
             ),
         ]
     };
-    expect(RaftRs, &logs("MsgRequestVote", 4), Violation, "group 4: 1 counted the vote of 2");
+    expect(
+        RaftRs,
+        &logs("MsgRequestVote", 4),
+        Violation,
+        "group 4: node 1 counted the vote of node 2",
+    );
     expect(RaftRs, &logs("MsgRequestPreVote", 4), Valid, "");
     expect(RaftRs, &logs("MsgRequestVote", 8), Valid, "");
 }
