@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use checker::invariants::{Invariant, Violation};
 use protocol::NodeId;
 
-use super::elections::Judged;
+use super::judged::Judged;
 use super::{Group, Record};
 use crate::judge::logs::clusters::Circles;
 use crate::observe::library::{NO_TERM, Says};

@@ -2,6 +2,7 @@
 
 mod doubts;
 mod elections;
+mod judged;
 mod picture;
 #[cfg(test)]
 mod tests;
