@@ -7,10 +7,10 @@ pub use self::request::{Hit, Line, Request, Sink};
 #[doc(hidden)]
 pub use self::stub::{Origin, StubOptions, THREAD_IDS_PER_NODE};
 #[cfg(target_arch = "x86_64")]
-#[doc(hidden)]
-pub use crate::gdb::Stub;
-#[cfg(target_arch = "x86_64")]
 pub use crate::strace::follower::Follower;
+#[cfg(target_arch = "x86_64")]
+#[doc(hidden)]
+pub use crate::{gdb::Stub, symbols::native::debug_file_of};
 
 /// Syscalls cannot be followed on this architecture.
 #[cfg(not(target_arch = "x86_64"))]
@@ -51,4 +51,10 @@ impl Stub {
     }
 
     pub fn finish(&self, _: u8) {}
+}
+
+#[cfg(not(target_arch = "x86_64"))]
+#[doc(hidden)]
+pub fn debug_file_of(_: &std::path::Path) -> Option<std::path::PathBuf> {
+    None
 }

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import json
 import re
-from typing import TypedDict
+from typing import TYPE_CHECKING, TypedDict
 
 import gdb
 
-NAMES_MAX = 10
+if TYPE_CHECKING:
+    # gdb has already run that file in this namespace.
+    from session import evaluate, resolve
 
 
 class Statement(TypedDict):
@@ -21,20 +23,10 @@ def emit(**record: object) -> None:
     print("\nwhitewater " + json.dumps(record))
 
 
-def evaluate(expression: str) -> gdb.Value:
-    """Go names a variable that has escaped to the heap by its pointer, `&name`."""
-    try:
-        return gdb.parse_and_eval(expression)
-    except gdb.error as error:
-        missing = re.match(r'No symbol "(\w+)"', str(error))
-        if not missing or not gdb.lookup_symbol(f"&{missing[1]}")[0]:
-            raise
-        return evaluate(re.sub(rf"""(?<![\w.$"])(?<!'&){missing[1]}\b""", f"(*'&{missing[1]}')", expression))
-
-
 def show(expression: str) -> str:
     try:
-        return str(evaluate(expression))
+        # A printer that fails gives no text.
+        return str(evaluate(expression)) or "<unavailable>"
     except (gdb.error, UnicodeError) as error:
         return f"<{error}>"
 
@@ -72,24 +64,6 @@ class Probe(gdb.Breakpoint):
         return False
 
 
-def resolve(location: str) -> str:
-    """gdb knows a Go function only with its whole package path, so a suffix is looked up here."""
-    if gdb.lookup_global_symbol("runtime.allglen") and not re.search(r"[:']|^\*", location):
-        suffix = re.sub(r"[.*\[\]^$\\]", r"\\\g<0>", location)
-        listing = gdb.execute(f"with language c -- info functions -q {suffix}$", to_string=True)
-        names = sorted(set(re.findall(rf"\s((?:\S*[./])?{re.escape(location)})(?:[(;]|$)", listing, re.MULTILINE)))
-        if len(names) > 1 and location not in names:
-            raise gdb.error("It may be " + " or ".join(names[:NAMES_MAX]))
-        if not names and "/" not in location:
-            raise gdb.error("There is no such function. If it is inlined everywhere, name its FILE:LINE.")
-        location = f"'{names[0] if len(names) == 1 else location}'"
-
-    rest, places = gdb.decode_line(location)
-    if rest or not places:
-        raise gdb.error("That is not a function or FILE:LINE.")
-    return location
-
-
 def add(index: int, statement: Statement) -> None:
     location = resolve(statement["location"])
     probe = Probe(location, index, statement)
@@ -103,14 +77,23 @@ def add(index: int, statement: Statement) -> None:
         probe.remarks.append(f"(at line {min(lines)}, the next with code)")
 
 
-def run_prints(statements: list[Statement]) -> None:
-    for index, statement in enumerate(statements):
-        try:
-            add(index, statement)
-        except gdb.error as error:
-            emit(refused=f"cannot print at {statement['location']}: {error}")
-            return
+def refusal(index: int, statement: Statement) -> str | None:
+    try:
+        add(index, statement)
+    except gdb.error as error:
+        return str(error)
+    return None
 
-    gdb.execute("handle all nostop noprint")
-    gdb.execute("continue")
-    emit(complete=not gdb.selected_inferior().threads())
+
+def run_prints(statements: list[Statement], continues: bool) -> None:
+    # The user's gdbinit may have changed the first two.
+    for setting in "print pretty off", "print array off", "may-call-functions off":
+        gdb.execute(f"set {setting}")
+    refusals = [refusal(*it) for it in enumerate(statements)]
+    emit(survey={"refusals": refusals, "nodes": [it.name for it in gdb.selected_inferior().threads()]})
+
+    if continues:
+        gdb.execute("handle all nostop noprint")
+        gdb.execute("continue")
+    # At the end of the replay, the stub shows a thread without registers.
+    emit(complete=not gdb.selected_inferior().threads() or gdb.newest_frame().pc() == 0)

@@ -1,31 +1,70 @@
-"""Extends gdb for a replay: node names, Go's sources and values, and the command `lwatch`."""
+"""Extends gdb for a replay: node names, the values and expressions of Go and Rust, `lbreak` and `lwatch`."""
 
 from __future__ import annotations
 
+import ast
 import os
+import re
 import subprocess
+import sys
 
 import gdb
 
+NAMES_MAX = 10
+OPERAND = r"\*?[\w$][\w.\[\]]*"
+STRING = r'"(?:[^"\\]|\\.)*"'
+ELEMENTS_MAX = 1 << 20
 
-class GoBytes:
-    """Prints a []byte as a string, where Go's own printer lists its numbers."""
 
-    def __init__(self, value: gdb.Value) -> None:
-        self.value = value
+class Text:
+    def __init__(self, text: str) -> None:
+        self.text = text
 
     def to_string(self) -> str:
-        if self.value["len"].is_optimized_out or self.value["array"].is_optimized_out:
-            return "<optimized out>"
-
-        length = int(self.value["len"])
-        shown = min(length, int(gdb.parameter("print elements") or length))
-        data = gdb.selected_inferior().read_memory(int(self.value["array"]), shown) if shown > 0 else b""
-        return repr(bytes(data)) + ("..." if shown < length else "")
+        return self.text
 
 
-def find_go_printer(value: gdb.Value) -> GoBytes | None:
-    return GoBytes(value) if value.type.strip_typedefs().name == "[]uint8" else None
+def read(address: gdb.Value, length: int) -> bytes:
+    return bytes(gdb.selected_inferior().read_memory(int(address), length)) if length > 0 else b""
+
+
+def go_bytes(value: gdb.Value) -> str:
+    """Go's own printer lists the numbers."""
+    length = int(value["len"])
+    shown = min(length, int(gdb.parameter("print elements") or length))
+    return repr(read(value["array"], shown)) + ("..." if shown < length else "")
+
+
+def go_error(value: gdb.Value) -> str:
+    """The dynamic type is the receiver of the only method, whose address ends the itab."""
+    if not value["tab"]:
+        return "nil"
+    itab = value["tab"].dereference()
+    method = gdb.execute(f"info symbol {int(itab[itab.type.fields()[-1]][0])}", to_string=True).split(" in section")[0]
+    name = re.sub(r"\(\*|\)|\.Error$", "", method)
+    return f"{name}{value['data'].cast(gdb.lookup_type(name).pointer()).dereference().format_string(max_depth=2)}"
+
+
+def find_go_printer(value: gdb.Value) -> Text | None:
+    name = value.type.strip_typedefs().name or ""
+    try:
+        if name.startswith("[]") or name == "string":
+            # Go's printers show nothing if a field is unavailable.
+            data, length = (value[it] for it in value.type.fields()[:2])
+            if data.is_optimized_out or length.is_optimized_out:
+                return Text("<optimized out>")
+            if name == "[]uint8":
+                return Text(go_bytes(value))
+            if name != "string" and (value["cap"].is_optimized_out or not 0 < int(length) <= int(value["cap"])):
+                count = min(int(length), int(gdb.parameter("print elements") or ELEMENTS_MAX))
+                return Text(f"{name} of length {length} = {{{', '.join(str(data[it]) for it in range(count))}}}")
+        return Text(go_error(value)) if value.type.name == "error" and name == "runtime.iface" else None
+    except (gdb.error, TypeError, ValueError) as error:
+        return Text(f"<{error}>") if is_go() else None
+
+
+def is_go() -> bool:
+    return gdb.lookup_global_symbol("runtime.allglen") is not None
 
 
 def add_go_printer(event: gdb.NewObjFileEvent) -> None:
@@ -43,6 +82,138 @@ def find_go_sources() -> None:
     gdb.execute(f"add-auto-load-safe-path {root}/src/runtime/runtime-gdb.py")
 
 
+def find_rust_printers() -> None:
+    """A Rust executable names the toolchain's script, which gdb loads if it is in its path."""
+    try:
+        environment = {**os.environ, "RUSTUP_AUTO_INSTALL": "0"}
+        root = subprocess.check_output(["rustc", "--print=sysroot"], env=environment, stderr=subprocess.DEVNULL, text=True)
+    except (OSError, subprocess.CalledProcessError):
+        return
+    scripts = f"{root.strip()}/lib/rustlib/etc"
+    sys.path.append(scripts)
+    gdb.execute(f"set directories {gdb.parameter('directories')}:{scripts}")
+    gdb.execute(f"add-auto-load-safe-path {scripts}")
+
+
+def referent(value: gdb.Value) -> gdb.Value:
+    while value.type.strip_typedefs().code == gdb.TYPE_CODE_PTR:
+        value = value.dereference()
+    return value
+
+
+def find_field(value: gdb.Value, *names: str) -> gdb.Value:
+    """The outermost field with one of these names that is no structure."""
+    pending = [referent(value)]
+    for outer in pending:
+        for field in outer.type.fields() if outer.type.strip_typedefs().code == gdb.TYPE_CODE_STRUCT else []:
+            if field.name in names and outer[field].type.strip_typedefs().code != gdb.TYPE_CODE_STRUCT:
+                return outer[field]
+            pending.append(outer[field])
+    raise gdb.error(f"{value.type} is no string, slice or interface.")
+
+
+def length_of(value: gdb.Value) -> int:
+    return int(find_field(value, "len", "length", "items", "used", "count"))
+
+
+def has_text(value: gdb.Value, text: bytes) -> bool:
+    if referent(value).type.strip_typedefs().code != gdb.TYPE_CODE_STRUCT:
+        return value.string("latin-1").encode("latin-1").split(b"\0")[0] == text
+    return length_of(value) == len(text) and read(find_field(value, "str", "array", "data_ptr", "pointer"), len(text)) == text
+
+
+def evaluate_term(term: re.Match[str]) -> str:
+    if term["sized"]:
+        return str(length_of(evaluate(term["sized"])))
+    if not term["left"]:
+        return term[0]
+
+    value, right = evaluate(term["left"]), term["right"]
+    if term["variant"]:
+        shown = referent(value).format_string(raw=True, max_depth=1)
+        if shown.startswith("<"):
+            raise gdb.error(shown)
+        holds = bool(re.search(rf"::{term['variant']}(?:[({{]|$)", shown))
+    elif right == "nil":
+        is_struct = value.type.strip_typedefs().code == gdb.TYPE_CODE_STRUCT
+        holds = not int(find_field(value, "tab", "_type", "array") if is_struct else value)
+    else:
+        holds = has_text(value, ast.literal_eval(right).encode())
+    return "(1 == 1)" if holds != (term["operator"] == "!=") else "(1 == 0)"
+
+
+def evaluate(expression: str) -> gdb.Value:
+    """Adds what gdb lacks, or would need to call a function for: `== "text"`, `== nil`, `is Variant` and `len()`."""
+    comparison = rf"(?P<left>{OPERAND}(?:->{OPERAND})*)\s*(?:(?P<operator>[=!]=)\s*(?P<right>nil\b|{STRING})| is (?P<variant>\w+))"
+    terms = rf"{comparison}|(?<![\w$.])len\((?P<sized>{OPERAND})\)|{STRING}"
+
+    # The left side may guard the right one.
+    first, *rest = expression.split("&&", 1)
+    is_whole = first.count("(") == first.count(")") and first.count('"') % 2 == 0
+    if rest and is_whole and not re.search(r"\|\||\?", expression):
+        return gdb.Value(bool(evaluate(first)) and bool(evaluate(rest[0])))
+    return evaluate_plain(re.sub(terms, evaluate_term, expression))
+
+
+def evaluate_plain(expression: str) -> gdb.Value:
+    """Go names a variable that has escaped to the heap by its pointer, `&name`."""
+    try:
+        return gdb.parse_and_eval(expression)
+    except gdb.error as error:
+        missing = re.match(r'No symbol "(\w+)"', str(error))
+        pointer = missing and gdb.lookup_symbol(f"&{missing[1]}")[0]
+        if not missing or not pointer:
+            raise
+        gdb.set_convenience_variable(f"heap_{missing[1]}", pointer.value(gdb.selected_frame()))
+        return evaluate_plain(re.sub(rf'(?<![\w.$"]){missing[1]}\b', f"(*$heap_{missing[1]})", expression))
+
+
+def functions_ending_in(suffix: str) -> list[str]:
+    pattern = re.sub(r"[.*\[\]^$\\]", r"\\\g<0>", suffix)
+    listing = gdb.execute(f"with language c -- info functions -q {pattern}$", to_string=True)
+    return sorted(set(re.findall(rf"[\s*]((?:[^\s*]\S*[./:])?{re.escape(suffix)})(?:[(;]|$)", listing, re.MULTILINE)))
+
+
+def resolve(location: str) -> str:
+    """gdb knows a function of Go or Rust only with its whole path, so a suffix is looked up here."""
+    if not re.search(r"(?<!:):(?!:)|'|^\*", location) and not gdb.lookup_global_symbol(location):
+        names = functions_ending_in(location)
+        if len(names) > 1 and location not in names:
+            raise gdb.error("It may be " + " or ".join(names[:NAMES_MAX]))
+        if is_go() and not names and "/" not in location:
+            raise gdb.error("There is no such function. If it is inlined everywhere, name its FILE:LINE.")
+        location = f"'{names[0] if len(names) == 1 else location}'"
+
+    rest, places = gdb.decode_line(location)
+    if rest or not places:
+        raise gdb.error("That is not a function or FILE:LINE.")
+    return location
+
+
+class Conditional(gdb.Breakpoint):
+    def __init__(self, location: str, test: str) -> None:
+        super().__init__(location)
+        self.test = test
+
+    def stop(self) -> bool:
+        return not self.test or bool(evaluate(self.test))
+
+
+class LanguageBreak(gdb.Command):
+    """Set a breakpoint, with the locations and conditions of "whitewater logs --print".
+    Usage: lbreak LOCATION [if CONDITION]"""
+
+    def __init__(self) -> None:
+        super().__init__("lbreak", gdb.COMMAND_BREAKPOINTS, gdb.COMPLETE_LOCATION)
+
+    def invoke(self, argument: str, from_tty: bool) -> None:
+        location, _, condition = argument.partition(" if ")
+        try:
+            Conditional(resolve(location.strip()), condition)
+        except gdb.error as error:
+            raise gdb.GdbError(error) from None
+
+
 class LocationWatch(gdb.Command):
     """Watch the memory of an expression, on the selected thread's node.
     Usage: lwatch EXPRESSION
@@ -53,7 +224,7 @@ class LocationWatch(gdb.Command):
 
     def invoke(self, argument: str, from_tty: bool) -> None:
         try:
-            value = gdb.parse_and_eval(argument)
+            value = evaluate(argument)
             if value.address is None:
                 raise gdb.GdbError("That value is not in memory.")
             size = value.type.sizeof
@@ -64,7 +235,7 @@ class LocationWatch(gdb.Command):
             raise gdb.GdbError(error) from None
 
 
-def name_nodes(nodes: list[str], ids_per_node: int) -> None:
+def follow_replay(nodes: list[str], ids_per_node: int) -> None:
     """Shows the node in the names of threads, and with the time in the prompt."""
 
     def name_thread(event: gdb.NewThreadEvent) -> None:
@@ -77,10 +248,19 @@ def name_nodes(nodes: list[str], ids_per_node: int) -> None:
         except (gdb.error, AttributeError):
             return "(gdb) "
 
+    def announce(_: gdb.StopEvent) -> None:
+        """The stub may have shown a watchpoint an old value, which the user must not see beside new ones."""
+        if any(it.expression for it in gdb.breakpoints()):
+            gdb.execute("maintenance packet qAnnounced", to_string=True)
+            gdb.execute("maintenance flush dcache", to_string=True)
+
+    gdb.events.stop.connect(announce)
     gdb.events.new_thread.connect(name_thread)
     gdb.prompt_hook = prompt
 
 
+LanguageBreak()
 LocationWatch()
 find_go_sources()
+find_rust_printers()
 gdb.events.new_objfile.connect(add_go_printer)

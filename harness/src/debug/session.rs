@@ -14,7 +14,7 @@ use anyhow::Context as _;
 use nix::sched::{sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
 use results::exit_code;
-use tracer::inspect::{Origin, Stub, StubOptions, THREAD_IDS_PER_NODE};
+use tracer::inspect::{Origin, Stub, StubOptions, THREAD_IDS_PER_NODE, debug_file_of};
 
 use super::{foreground, tools};
 use crate::host::scratch::Scratch;
@@ -75,21 +75,46 @@ impl Attachment<'_> {
         made.context("cannot make a temporary copy of the executable").map(|()| copy)
     }
 
+    /// The commands that load a copy of the debug file in an image or a pack, where gdb cannot look.
+    fn debug_file(&self) -> Option<String> {
+        let root = tools::image_root(self.origin.pid)?;
+        let path = std::fs::read_link(format!("/proc/{}/exe", self.origin.pid)).ok()?;
+        let found = debug_file_of(format!("{root}{}", path.display()).as_ref())?;
+
+        let copy = format!("{}/symbols", self.dir);
+        std::fs::copy(found, &copy).ok()?;
+        Some(tools::with_python(&format!(
+            "python gdb.objfiles()[0].add_separate_debug_file({copy:?})"
+        )))
+    }
+
+    pub fn socket(&self) -> String {
+        format!("{}/socket", self.dir)
+    }
+
+    /// A script that prepares gdb, for an editor that connects by itself.
+    pub fn setup_script(&self) -> String {
+        format!("{}/setup.gdb", self.dir)
+    }
+
     fn write_script(&self, nodes: &[String]) -> anyhow::Result<()> {
         let (dir, executable) = (self.dir, self.executable()?);
         let sysroot =
             tools::image_root(self.origin.pid).map_or("/".into(), |_| format!("{dir}/root"));
         let nodes = serde_json::to_string(nodes)?;
-        let names = format!("name_nodes({nodes}, {THREAD_IDS_PER_NODE})");
+        let names = format!("follow_replay({nodes}, {THREAD_IDS_PER_NODE})");
 
         let script = [
             SETTINGS,
             &tools::refusals(REVERSE_STEPS, NO_REVERSE_STEPS, false),
             &tools::refusals("run start starti", NO_NATIVE_RUN, false),
             &tools::extensions(dir.as_ref(), &names)?,
-            &format!("set sysroot {sysroot}\nfile {executable}\ntarget remote {dir}/socket\n"),
+            &format!("set sysroot {sysroot}\nfile {executable}\n"),
+            &self.debug_file().unwrap_or_default(),
         ];
-        self.write("connect.gdb", &script.concat()).map(drop)
+        let setup = self.write("setup.gdb", &script.concat())?;
+        self.write("connect.gdb", &format!("source {setup}\ntarget remote {}\n", self.socket()))
+            .map(drop)
     }
 
     /// gdb, which connects and then runs `commands` in batch mode, if there are any.
@@ -116,7 +141,7 @@ pub struct Served<T> {
 }
 
 /// Calls `replay` as often as the stub needs the run, and `client` on another thread at the first
-/// stop. The session ends with the client, or with the run.
+/// stop. The session ends with the client.
 pub fn serve<T: Send>(
     scope: Scope,
     replay: &mut dyn FnMut(&Stub) -> anyhow::Result<u8>,
@@ -160,11 +185,13 @@ pub fn serve<T: Send>(
             result
         });
 
-        let mut code = replay(&stub);
-        while code.is_ok() && stub.wants_replay() {
-            code = replay(&stub);
-        }
-        stub.finish(*code.as_ref().unwrap_or(&exit_code::HARNESS_FAILURE));
+        let code = loop {
+            let code = replay(&stub);
+            stub.finish(*code.as_ref().unwrap_or(&exit_code::HARNESS_FAILURE));
+            if code.is_err() || !stub.wants_replay() {
+                break code;
+            }
+        };
         is_over.store(true, SeqCst);
         drop(stub);
 

@@ -95,9 +95,33 @@ pub(super) fn extensions(dir: &Path, more: &str) -> anyhow::Result<String> {
     let path = dir.join("session.py");
     let written = std::fs::write(&path, [include_str!("session.py"), more].concat());
     written.context("cannot write a temporary file for gdb")?;
-    // `$_regex` exists only in a gdb with Python.
-    let python = format!("if !$_isvoid($_regex)\nsource {}\nend\n", path.display());
-    Ok(python + include_str!("goroutines.gdb"))
+    Ok(with_python(&format!("source {}", path.display())) + include_str!("goroutines.gdb"))
+}
+
+/// `$_regex` exists only in a gdb with Python.
+pub(super) fn with_python(command: &str) -> String {
+    format!("if !$_isvoid($_regex)\n{command}\nend\n")
+}
+
+/// Why the gdb in PATH cannot debug a replay.
+pub fn gdb_problem(needs_python: bool) -> Option<String> {
+    let (code, text) = foreground::capture(gdb(&["--configuration"], &[])).ok()?;
+    let lacked = match code {
+        foreground::NOT_FOUND => {
+            return Some(format!(
+                "gdb is not in PATH, or cannot start: {}",
+                text.trim().trim_start_matches("error: ")
+            ));
+        }
+        _ if text.contains("--without-expat") => {
+            "XML support (expat), so it cannot read a replay's registers"
+        }
+        _ if needs_python && text.split_whitespace().any(|it| it == "--without-python") => {
+            "Python, which --print needs"
+        }
+        _ => return None,
+    };
+    Some(format!("the gdb in PATH was built without {lacked}: use your distribution's gdb"))
 }
 
 /// gdb with these arguments. With `commands` it runs in batch mode.

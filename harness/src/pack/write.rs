@@ -127,6 +127,15 @@ fn listing(run: &RunDir, scope: Scope) -> Result<Listing> {
         );
     }
 
+    // No node opens a separate debug file, but gdb needs it.
+    for (path, entry) in &recorded.files {
+        let is_program = matches!(entry, Entry::File { mode, digest: Some(_), .. } if mode & 0o111 != 0)
+            && !path.to_string_lossy().contains(".so");
+        if is_program && let Some(debug) = tracer::inspect::debug_file_of(path) {
+            lister.add_needed(&debug, false);
+        }
+    }
+
     let bundles = manifest.internal.inputs.iter().flat_map(|it| &it.bundles);
     let named = BTreeSet::from_iter(
         bundles.flat_map(|it| it.files.iter().map(|file| Path::new(&it.root).join(&file.path))),

@@ -157,7 +157,9 @@ fn writes_are_refused_and_a_divergence_is_reported() {
 
     let frozen = gdb(&scene, "debug out/latest --at 1.2s --core", &["continue"]).expect(USAGE);
     assert_says(&frozen, &["A frozen node cannot continue"]);
-    with_each(&scene, "logs out/latest", "--print", &["absent"]).expect(USAGE);
+    let refused =
+        with_each(&scene, "logs out/latest --from 1h", "--print", &["absent", "served", "gone"]);
+    assert_says(&refused.expect(USAGE), &["cannot print at absent", "cannot print at gone"]);
     let unknown =
         with_each(&scene, "logs out/latest --to 1.2s", "--print", &["lookup, slot if typo"]);
     assert_says(&unknown.expect(VALID), &["condition=<No symbol", "slot="]);
@@ -235,7 +237,10 @@ fn an_editor_connects_through_a_private_socket_and_interrupts() {
     // gdb reads the interrupt long before it has evaluated all remaining hits.
     ask("-break-condition 1 0\n-exec-continue\n-exec-interrupt", "*stopped", "SIGINT");
     ask("-break-condition 1\n-exec-continue --reverse", "*stopped", "breakpoint-hit");
-    ask("-break-delete\n-exec-continue", "*stopped", "exited-normally");
+    ask("-break-delete\n-exec-continue", "*stopped", "0x0000000000000000");
+    ask("-break-insert -t served\n-exec-continue --reverse", "*stopped", "breakpoint-hit");
+    ask("-exec-continue", "*stopped", "0x0000000000000000");
+    ask("-exec-continue", "*stopped", "exited-normally");
     ask("-gdb-exit", "^exit", "");
     editor.wait().unwrap();
     assert_says(&running.finish().expect(VALID), &[IDENTICAL]);
@@ -287,7 +292,7 @@ fn gdb_sees_a_late_library_thread_locals_and_the_write_of_a_syscall_but_not_of_a
         "print (int) errno",
         "lwatch received",
         "reverse-continue",
-        "x/i $pc",
+        "print received",
         "delete",
         "tbreak mix",
         "reverse-continue",
@@ -303,7 +308,8 @@ fn gdb_sees_a_late_library_thread_locals_and_the_write_of_a_syscall_but_not_of_a
             "Temporary breakpoint 1, ",
             "$1 = 42 $2 = 9",
             "Old value = 77 New value = 0",
-            "syscall",
+            "$3 = 77",
+            "cannot be undone",
             "The kernel wrote",
         ],
     );
@@ -375,5 +381,59 @@ fn servers_keep_their_digests_under_breakpoints_steps_and_watchpoints() {
             let done = gdb(&scene, "debug out/latest --at 0", &["source script"]).expect(VALID);
             assert_says(&done, &["Hardware watchpoint", "already hit", IDENTICAL]);
         }
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn going_back_undoes_all_of_a_wide_store() {
+    let Some(scene) = scene("cc") else { return };
+    scene.file("pair.c", "typedef long pair __attribute__((vector_size(16)));\nvolatile pair state = {1, 10};\nint main() { state = (pair){2, 20}; return 1; }");
+    shell(&scene, "cc -O2 -g -o pair pair.c");
+    let done = gdb(
+        &scene,
+        "exec --seed 1 ./pair",
+        &["lwatch *(long *) &state", "reverse-continue", "print state", "stepi", "print state"],
+    );
+    assert_says(&done, &["$1 = {1, 10}", "$2 = {2, 20}"]);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_pack_has_the_debug_file_of_its_stripped_server() {
+    let Some(scene) = ring("") else { return };
+    shell(
+        &scene,
+        "objcopy --only-keep-debug ring ring.debug; objcopy -S --add-gnu-debuglink=ring.debug ring",
+    );
+    scene.whitewater("run scenario.toml --seed 1 --out out").expect(VIOLATION);
+    shell(&scene, "whitewater export out/latest --format pack --out bug.pack; rm ring ring.debug");
+    let done =
+        with_each(&scene, "logs bug.pack --trust-embedded --only print", "--print", &["served"]);
+    assert_says(&done.expect(VALID), &["served request=5"]);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn conditions_on_strings_and_errors_work_in_go_and_rust() {
+    for (compiler, build, failed) in [
+        ("go", "CGO_ENABLED=0 go build -o values FILE.go", "err != nil"),
+        ("rustc", "rustc -g FILE.rs", "err is Err"),
+    ] {
+        let Some(scene) = scene(compiler) else { continue };
+        shell(&scene, &build.replace("FILE", &format!("'{FIXTURES}'/gdb/values")));
+        let on_error = format!("lbreak stored if {failed}");
+        let commands = [
+            "lbreak stored if key == \"k1\"",
+            "continue",
+            "delete",
+            &on_error,
+            "continue",
+            "print key",
+            "print err",
+        ];
+        let done = gdb(&scene, "exec --seed 1 --at 0 ./values", &commands).expect(VALID);
+        assert_says(&done, &["\"k1\"", "\"k2\"", "no space"]);
+        assert!(!done.stdout.contains("\"k0\"") && !done.stdout.contains("\"k9\""), "{done}");
     }
 }

@@ -106,6 +106,10 @@ impl Connection {
             self.send(&address.map_or("E01".to_owned(), |it| format!("{it:016x}")));
             return Some(());
         }
+        // The harness's Python extension sends this, and gdbstub answers that it is unknown.
+        if self.input.buffer().starts_with(b"$qAnnounced#") {
+            target.inferior.announce();
+        }
         self.input.consume(1);
 
         let next = match self.state.take()? {

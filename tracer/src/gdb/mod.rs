@@ -39,7 +39,7 @@ impl Stub {
         self.session().wants_replay()
     }
 
-    /// Tells gdb that the inferior has exited with this code.
+    /// Tells gdb that the replay has ended. Unless gdb then goes back, the inferior exits with this code.
     pub fn finish(&self, code: u8) {
         self.session().finish(code);
     }

@@ -68,6 +68,16 @@ pub(super) struct RegisterFile {
 }
 
 impl RegisterFile {
+    /// All registers are 0, except `$now`, which is the last.
+    pub(super) fn blank(now: Nanos) -> Self {
+        let xml = target_description();
+        let bits =
+            xml.split(r#"bitsize=""#).filter_map(|it| it.split('"').next()?.parse::<usize>().ok());
+        let mut bytes = vec![0; bits.sum::<usize>() / 8 - size_of::<f64>()];
+        bytes.extend((now as f64 / SECOND as f64).to_le_bytes());
+        RegisterFile { ip: 0, bytes }
+    }
+
     pub(super) fn new(r: &Registers, f: &user_fpregs_struct, node: u32, now: Nanos) -> Self {
         let mut bytes = Vec::new();
         let mut push = |width: usize, values: &[u64]| {

@@ -18,12 +18,14 @@ use self::reverse::{Found, Rewind};
 use super::cluster::Cluster;
 use super::connection::{Connection, Reason};
 use super::history::{Event, Position, Trap};
+use super::inferior::Snapshot;
 use super::target::{Points, Resume, Target};
 use super::traps::{Traps, Wanted};
 use super::watchpoints::{Access, Watch};
 use crate::inspect::stub::StubOptions;
 use crate::process::table::ProcessIndex;
 use crate::scheduler::thread::Thread;
+use crate::time::Nanos;
 use crate::tracee::Stop;
 
 /// The interval at which a running cluster checks for Ctrl-C.
@@ -86,6 +88,12 @@ struct Replay {
     /// The process from which gdb has read its list of libraries.
     listed_by: Option<ProcessIndex>,
     is_abandoned: bool,
+    /// The time of the latest pause.
+    now: Nanos,
+    /// The last tick in which a thread of the inferior ran.
+    last_tick: u64,
+    /// The state at the latest event, if one of `Session::accessors` was next.
+    snapshot: Option<Snapshot>,
 }
 
 pub(crate) struct Session {
@@ -96,6 +104,10 @@ pub(crate) struct Session {
     replay: Replay,
     /// The result of the latest search, until the cluster moves on.
     found: Option<Found>,
+    /// The instructions at which the latest search saw watched memory accessed.
+    accessors: BTreeSet<u64>,
+    /// The position from which gdb is going back.
+    left: Option<Position>,
     polled: Instant,
     noted: BTreeSet<String>,
 }
@@ -109,6 +121,8 @@ impl Session {
             goal: Goal::Origin { is_overdue: false },
             replay: Replay::default(),
             found: None,
+            accessors: BTreeSet::new(),
+            left: None,
             polled: Instant::now(),
             noted: BTreeSet::new(),
         }
@@ -129,6 +143,13 @@ impl Session {
     }
 
     pub(super) fn finish(&mut self, code: u8) {
+        if !self.is_abandoned() {
+            self.stop_at_end();
+        }
+        if self.wants_replay() {
+            return;
+        }
+
         if let Some(mut connection) = self.connection.take() {
             connection.serve(&mut self.target, Reason::Exited(code));
         }
@@ -200,6 +221,7 @@ impl Session {
             return false;
         }
 
+        self.replay.last_tick = self.replay.here.tick;
         let (Target { inferior, points, resume, .. }, none) = (&self.target, Points::default());
         let step = resume.task.filter(|_| resume.is_step).map(|it| Trap::Step(it.number));
         let (points, extra) = match &self.goal {
@@ -210,9 +232,12 @@ impl Session {
             Goal::Backward(rewind) => (points, rewind.seek.trap(self.replay.here.tick)),
         };
 
+        let needs_snapshots =
+            matches!(&self.goal, Goal::Backward(it) if it.ends_at_access(self.replay.here.tick));
+        let with_accessors = needs_snapshots.then(|| &points.breakpoints | &self.accessors);
         let wanted = Wanted {
             code: &inferior.code,
-            breakpoints: &points.breakpoints,
+            breakpoints: with_accessors.as_ref().unwrap_or(&points.breakpoints),
             watches: &points.watches,
             extra,
             begins_tick: self.replay.here.path.is_empty(),
@@ -299,6 +324,7 @@ impl Session {
     /// Called often while no thread runs. `due` is set from the requested moment on.
     pub(crate) fn on_pause(&mut self, cluster: Cluster, due: Option<Due>) {
         let now = cluster.scheduler.now();
+        self.replay.now = now;
         if self.options.cancelled.load(SeqCst) {
             self.disconnect();
         }
@@ -323,9 +349,13 @@ impl Session {
             return self.disconnect();
         }
 
-        if connection.is_interrupted
-            && let Some(thread) = self.any_thread(cluster)
-        {
+        if !connection.is_interrupted {
+            return;
+        }
+        if let Some(left) = self.left.take() {
+            self.take_interrupt();
+            self.return_to(left);
+        } else if let Some(thread) = self.any_thread(cluster) {
             self.take_interrupt();
             self.stop(cluster, thread, Cause::Signal(Signal::SIGINT));
         }
@@ -351,7 +381,10 @@ impl Session {
         let is_awaited = resume.is_step || resume.is_locked;
         let awaited = resume.task.filter(|it| is_awaited && it.number == thread.number);
         inferior.stop(&threads, awaited.map(|it| it.id), cluster.scheduler.now());
-        inferior.undo(&self.replay.here.undone);
+        inferior.undo(
+            &self.replay.here.undone,
+            self.replay.snapshot.take().filter(|_| !self.replay.here.undone.is_empty()),
+        );
         *selected = None;
 
         let link = &self.options.root_link;
@@ -364,7 +397,7 @@ impl Session {
 
     /// Answers gdb until the cluster must run, or be replayed.
     fn stop(&mut self, cluster: Cluster, thread: &Thread, cause: Cause) {
-        self.goal = Goal::Forward;
+        (self.goal, self.left) = (Goal::Forward, None);
         self.show(cluster, thread);
 
         let mut next = Some(cause);
@@ -381,18 +414,18 @@ impl Session {
             {
                 return self.disconnect();
             }
-            next = self.resume(cluster, cause);
+            next = self.resume(cause);
         }
     }
 
     /// Acts on gdb's order to resume. Returns the next stop, if no thread has to run for it.
-    fn resume(&mut self, cluster: Cluster, stopped_by: Cause) -> Option<Cause> {
+    fn resume(&mut self, stopped_by: Cause) -> Option<Cause> {
         let Resume { is_step, is_locked, is_reverse, .. } = self.target.resume;
         match (is_reverse, is_step) {
             _ if !is_locked && self.take_interrupt() => Some(Cause::Signal(Signal::SIGINT)),
             (true, true) => Some(self.step_back()),
             (true, false) => {
-                self.go_back(cluster, stopped_by);
+                self.go_back(stopped_by);
                 None
             }
             (false, _) => self.redo(),

@@ -29,6 +29,12 @@ impl Machine {
         self.kernel.network.listeners(host).map(|(address, _)| address.port()).collect()
     }
 
+    /// The addresses of [`Self::listening_ports`].
+    #[doc(hidden)]
+    pub fn listening_addresses(&self, host: usize) -> BTreeSet<std::net::SocketAddr> {
+        self.kernel.network.listeners(host).map(|(address, _)| address).collect()
+    }
+
     /// Creates a pipe for a program's stdout or stderr. The sinks of all such pipes receive their
     /// data in the order of the writes, and may block without affecting the run.
     ///

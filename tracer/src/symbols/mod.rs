@@ -7,7 +7,7 @@ mod changes;
 mod code;
 pub(crate) mod frames;
 mod go;
-mod native;
+pub(crate) mod native;
 
 use std::cmp::Reverse;
 use std::fs::File;

@@ -11,7 +11,7 @@ mod tests;
 mod text;
 
 use std::fs::File;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use object::{Object as _, ReadCache};
@@ -130,14 +130,45 @@ pub(super) fn site_names(elf: &Elf<'_>, starts: &[u64]) -> Option<FxHashMap<u64,
 
 /// The separate debug file, where GDB looks for it. The caller compares the build IDs.
 fn debug_file(elf: &Elf<'_>, path: &Path) -> Option<File> {
-    let id: String = elf.build_id().ok()??.iter().map(|it| format!("{it:02x}")).collect();
-    let (head, tail) = id.split_at_checked(2)?;
-    let mut paths = vec![format!("/usr/lib/debug/.build-id/{head}/{tail}.debug").into()];
-    if let Ok(Some((link, _))) = elf.gnu_debuglink() {
-        let (directory, link) = (path.parent()?, str::from_utf8(link).ok()?);
+    elf.build_id().ok()??;
+    File::open(debug_paths(elf, path, "/".as_ref()).iter().find(|it| it.is_file())?).ok()
+}
+
+/// The places of a debug file, in the file system whose root is this ancestor of `path`.
+fn debug_paths(elf: &Elf<'_>, path: &Path, root: &Path) -> Vec<PathBuf> {
+    let (global, directory) = (root.join("usr/lib/debug"), path.parent().unwrap_or(root));
+    let id: String = elf
+        .build_id()
+        .ok()
+        .flatten()
+        .unwrap_or_default()
+        .iter()
+        .map(|it| format!("{it:02x}"))
+        .collect();
+    let mut paths = Vec::from_iter(
+        id.split_at_checked(2)
+            .map(|(head, tail)| global.join(format!(".build-id/{head}/{tail}.debug"))),
+    );
+
+    if let Ok(Some((link, _))) = elf.gnu_debuglink()
+        && let Ok(link) = str::from_utf8(link)
+    {
         paths.extend([directory.join(link), directory.join(".debug").join(link)]);
+        paths.extend(directory.strip_prefix(root).map(|it| global.join(it).join(link)));
     }
-    File::open(paths.iter().find(|it| it.is_file())?).ok()
+    paths
+}
+
+/// The separate debug file of an executable, which may lie within an unpacked image.
+pub fn debug_file_of(path: &Path) -> Option<PathBuf> {
+    let file = File::open(path).ok()?;
+    let cache = ReadCache::new(&file);
+    let elf = Elf::parse(&cache).ok()?;
+    let has_same_id = |file: File| {
+        Elf::parse(&ReadCache::new(&file)).is_ok_and(|it| it.build_id() == elf.build_id())
+    };
+    let mut paths = path.ancestors().flat_map(|root| debug_paths(&elf, path, root));
+    paths.find(|it| it != path && it.is_file() && File::open(it).is_ok_and(has_same_id))
 }
 
 struct Reader<'a> {

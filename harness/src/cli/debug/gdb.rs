@@ -21,6 +21,8 @@ pub struct Window {
     pub is_one_node: bool,
     pub request: Request,
     pub until: u64,
+    /// The session only looks around, and reports nothing.
+    pub is_quiet: bool,
 }
 
 pub struct Debugged<T> {
@@ -43,7 +45,7 @@ pub fn serve<T: Send>(
         is_one_node: window.is_one_node,
         serving_since: manifest.times.ready.unwrap_or(0),
         until: window.until,
-        note: output::print_note,
+        note: if window.is_quiet { |_| {} } else { output::print_note },
     };
 
     let (current, mut difference) = (Mutex::new(None), None);
@@ -59,6 +61,7 @@ pub fn serve<T: Send>(
 
         let (found, digest_holds) = match outcome {
             _ if stub.wants_replay() => return Ok(exit_code::VALID),
+            _ if window.is_quiet => return Ok(exit_code::VALID),
             Outcome::Inspected(difference) => (difference, None),
             Outcome::Ended { difference, digest_holds } => (difference, digest_holds),
             Outcome::Cancelled => return Ok(exit_code::UNKNOWN),
@@ -70,7 +73,7 @@ pub fn serve<T: Send>(
     let served = session::serve(scope, &mut run, |attachment| {
         // The latest records are still buffered, so only a difference is conclusive.
         let early = current_run().as_ref().and_then(|it| divergence(recorded, it, 0).ok()?);
-        early.map(report_difference);
+        early.filter(|_| !window.is_quiet).map(report_difference);
         client(attachment)
     })?;
     Ok(Debugged { client: served.client, is_same: served.code == exit_code::VALID, difference })
@@ -114,7 +117,11 @@ pub(super) fn attach(
     };
     let announce = || {
         let file = file.display();
+        let (setup, socket) = (attachment.setup_script(), attachment.socket());
         output::print_progress(&format!("in gdb, run `source {file}`; Ctrl-C ends the cluster"));
+        output::print_progress(&format!(
+            "for an editor with DAP:\n adapter: gdb -i dap -x {setup}\n target of its attach request: {socket}"
+        ));
     };
     attachment.listen(file, announce).map(|()| exit_code::VALID)
 }

@@ -167,6 +167,13 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     output::print_step(&format!("replaying to {}s", seconds(at)));
     let wants_stub =
         (arguments.uses_gdb() || arguments.listen.is_some()) && arguments.core.is_none();
+    if wants_stub
+        && arguments.listen.is_none()
+        && replay.prepared.backend().is_traced()
+        && let Some(why) = crate::debug::tools::gdb_problem(false)
+    {
+        return Err(usage(why).into());
+    }
     let code = match wants_stub && replay.prepared.backend().is_traced() {
         true => serve_gdb(arguments, &replay, index, request, &report)?,
         false => freeze_node(arguments, &replay, index, request, &report)?,
@@ -195,8 +202,13 @@ fn serve_gdb(
     request: Request,
     reporter: Reporter,
 ) -> anyhow::Result<Option<u8>> {
-    let window =
-        gdb::Window { node, is_one_node: arguments.node.is_some(), request, until: u64::MAX };
+    let window = gdb::Window {
+        node,
+        is_one_node: arguments.node.is_some(),
+        request,
+        until: u64::MAX,
+        is_quiet: false,
+    };
     let (nodes, mut report) = (&replay.manifest.nodes, reporter(None));
     let debugged = gdb::serve(replay, &window, |attachment| {
         gdb::attach(arguments, attachment, nodes[attachment.origin.host].as_str(), &mut report)
@@ -280,7 +292,7 @@ fn check(arguments: &Arguments) -> Result<(), UsageError> {
     Ok(())
 }
 
-pub(super) fn has_gdb() -> bool {
+fn has_gdb() -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).any(|dir| dir.join("gdb").is_file())
 }

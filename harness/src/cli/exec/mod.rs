@@ -115,8 +115,10 @@ impl Arguments {
 /// Returns the exit code.
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     tracer::check_architecture().map_err(usage)?;
-    if arguments.uses_gdb() && !debug::has_gdb() {
-        return Err(usage("gdb is not in PATH").into());
+    if arguments.uses_gdb()
+        && let Some(why) = crate::debug::tools::gdb_problem(false)
+    {
+        return Err(usage(why).into());
     }
     doctor::probe_privileges(true).map_err(|why| usage(format!("exec needs {why}")))?;
     cfg_select! {
