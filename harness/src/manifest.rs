@@ -226,6 +226,12 @@ pub struct Internal {
     /// Whether a fault on the leader was due while nothing had named a leader.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub guessed_leader: bool,
+    /// The assertions in the images' Python sources, by their messages.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub catalogue: BTreeMap<String, Declaration>,
+    /// The parts of a project that the run does not test.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub untested_parts: Vec<String>,
     /// The nodes' Go programs whose runtime the tracer did not recognise.
     #[serde(default, skip_serializing_if = "std::collections::BTreeSet::is_empty")]
     pub unkeyed_programs: std::collections::BTreeSet<String>,
@@ -381,8 +387,18 @@ impl UnclearOutput {
     pub const PREFIX: &str = "neither a value nor a known error, ";
 }
 
+/// The kind of an assertion in a catalogue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Declaration {
+    Always,
+    Sometimes,
+    /// It holds if it is never reached.
+    Optional,
+}
+
 /// Why the nodes were not ready in time.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Unready {
     /// Every node answers its clients.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -391,6 +407,9 @@ pub struct Unready {
     pub node: Option<NodeId>,
     /// The part of the node contract that the nodes seem to break.
     pub suspect: Option<BreachKind>,
+    /// The TCP addresses on which that node listened. The driver sets them.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeSet::is_empty")]
+    pub listeners: std::collections::BTreeSet<std::net::SocketAddr>,
 }
 
 /// The outcomes of a run's test commands.

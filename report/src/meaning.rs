@@ -262,7 +262,7 @@ const MEANINGS: &[Meaning] = &[
     },
     Meaning {
         name: "completed",
-        question: "how the run would have ended: it is incomplete",
+        question: "how the run would have ended",
         expected: "",
         violated: "",
         remedy: Remedy::WholeRun,

@@ -229,8 +229,11 @@ pub fn main() -> ExitCode {
             return ExitCode::from(exit_code::VALID);
         }
         Err(error) => {
-            let text = maelstrom::hint(&error).unwrap_or_else(|| error.render().to_string());
-            return ExitCode::from(usage_error(&text.trim_start_matches("error: ")));
+            match maelstrom::hint(&error) {
+                Some(hint) => output::print_error(&hint.trim_start_matches("error: ")),
+                None => output::print_usage(&error.render().to_string()),
+            }
+            return ExitCode::from(exit_code::USAGE);
         }
     };
     logging::start();

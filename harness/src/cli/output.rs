@@ -151,6 +151,18 @@ pub fn print_error(error: &dyn Display) {
     print_labelled((RED, "error:"), &error.to_string());
 }
 
+/// Prints clap's help or error. Only the first line of an error is prose.
+pub fn print_usage(text: &str) {
+    let mut lines = text.lines().peekable();
+    if let Some(error) = lines.next_if(|it| it.starts_with("error: ")) {
+        print_error(&error.trim_start_matches("error: "));
+    }
+
+    let mut page = Page::new(text::columns_of_stderr());
+    lines.for_each(|line| page.line(text::plain(line)));
+    print_to_stderr(page);
+}
+
 /// Announces a slow step on standard error.
 pub fn print_step(step: &str) {
     let mut page = Page::new(text::columns_of_stderr());
@@ -172,7 +184,7 @@ pub fn print_note(note: &str) {
 
 /// Prints JSON.
 pub fn print_json(value: &impl Serialize) {
-    print_line(json_text(value));
+    print_bytes(without_commands(seen::mask().json(&json_text(value)) + "\n").as_bytes());
 }
 
 fn json_text(value: &impl Serialize) -> String {

@@ -128,7 +128,9 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
         Some(soak) if soak.join("plan.json").exists() => {
             return Err(usage("name one run of this soak with --seed").into());
         }
-        file => file.map(PartialSettings::read).transpose().map_err(usage)?.unwrap_or_default(),
+        Some(file) => PartialSettings::read(file)
+            .map_err(|error| usage(as_system(file).unwrap_or(error.to_string())))?,
+        None => PartialSettings::default(),
     };
     let given = crate::run::overlaid(file, arguments.flags.scenario());
     let resolution = crate::run::resolve_with_origins(given).map_err(usage)?;
@@ -228,4 +230,19 @@ fn notes(prepared: &Prepared, verbose: bool) {
     if prepared.ignores_date() {
         output::print_note("`date` is ignored: it applies only to unmodified binaries in lockstep");
     }
+}
+
+/// The advice for a system that was given in the place of a scenario.
+fn as_system(file: &std::path::Path) -> Option<String> {
+    let name = file.to_str()?;
+    let flag = if crate::system::is_compose(file) {
+        "--compose"
+    } else {
+        crate::system::System::load(name).ok().map(|_| "--system")?
+    };
+    Some(format!(
+        "{} is a system, and not a scenario:\n  whitewater run {flag} {}",
+        results::shown(file),
+        crate::host::shell::quoted(name)
+    ))
 }

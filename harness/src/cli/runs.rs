@@ -73,7 +73,6 @@ pub fn main(arguments: &Arguments) -> u8 {
         }
     };
 
-    note_secrets(&arguments.folder, &table);
     match arguments.format {
         Format::Json => output::print_json(&objects(table)),
         Format::Text if is_list => {
@@ -84,20 +83,6 @@ pub fn main(arguments: &Arguments) -> u8 {
         Format::Text => output::print_rows(&cells(&table, table.columns.len())),
     }
     exit_code::VALID
-}
-
-/// A reason may quote a secret of its run.
-fn note_secrets(folder: &Path, table: &Table) {
-    let column = |name| table.columns.iter().position(|it| it == name);
-    let (Some(path), Some(reason)) = (column("path"), column("reason")) else { return };
-
-    let failed =
-        table.rows.iter().filter(|row| row[reason].as_str().is_some_and(|it| !it.is_empty()));
-    for run in
-        failed.filter_map(|row| results::RunDir::open(&folder.join(row[path].as_str()?)).ok())
-    {
-        crate::secrets::seen::add_run(&run);
-    }
 }
 
 /// The `WHERE` clause. The user's condition gets its own lines, so that a trailing SQL comment

@@ -12,16 +12,26 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 /// The width if the output is not a terminal.
 pub const COLUMNS_DEFAULT: usize = 80;
 /// The range to which the terminal's width is clamped, for readability.
-const COLUMNS: RangeInclusive<usize> = 60..=100;
+const COLUMNS: RangeInclusive<usize> = 30..=100;
 
 /// Columns for standard output.
 pub fn columns_of_stdout() -> usize {
-    usable(terminal_size_of(std::io::stdout()).map(|(width, _)| width))
+    columns_of(std::io::stdout())
 }
 
 /// Columns for standard error.
 pub fn columns_of_stderr() -> usize {
-    usable(terminal_size_of(std::io::stderr()).map(|(width, _)| width))
+    columns_of(std::io::stderr())
+}
+
+/// POSIX lets `COLUMNS` override the terminal's width.
+fn columns_of(stream: impl std::os::fd::AsFd) -> usize {
+    let chosen = std::env::var("COLUMNS")
+        .ok()
+        .and_then(|it| it.parse().ok())
+        .filter(|it| *it > 0)
+        .map(Width);
+    usable(chosen.or_else(|| terminal_size_of(stream).map(|(width, _)| width)))
 }
 
 fn usable(width: Option<Width>) -> usize {
@@ -135,6 +145,7 @@ impl Page {
     }
 
     /// Writes wrapped text and ends the line. The cursor is at `at`; further lines begin at `hang`.
+    /// An indented line is a command or a quotation, and is never wrapped.
     fn flow(&mut self, at: usize, hang: usize, text: &str) {
         // A line break within a secret would hide it from the mask of the whole page.
         let text = crate::secrets::seen::masked(text);
@@ -142,12 +153,16 @@ impl Page {
         let mut at = at;
         for (number, paragraph) in text.trim_end().split('\n').enumerate() {
             if number > 0 {
-                self.break_line(hang);
+                self.break_line(if paragraph.is_empty() { 0 } else { hang });
                 at = hang;
             }
+            if number > 0 && paragraph.starts_with([' ', '\t']) {
+                self.text += &plain(&paragraph.replace('\t', "    "));
+                continue;
+            }
+
             let mut is_first = true;
-            for word in plain(paragraph).split(' ').filter(|word| !word.is_empty()) {
-                let mut word = word;
+            for mut word in words(&plain(paragraph)) {
                 if !is_first && at + 1 + width(word) <= self.columns {
                     self.text.push(' ');
                     at += 1;
@@ -155,11 +170,11 @@ impl Page {
                     self.break_line(hang);
                     at = hang;
                 }
-                // Overlong words are split, except paths, which users copy.
-                let is_path = word.contains('/');
+                // Overlong words are split, except paths, flags and commands, which users copy.
+                let is_copied = word.contains(['/', ' ']) || word.starts_with("--");
                 loop {
                     let columns = self.columns.saturating_sub(at).max(1);
-                    let cut = fitting(word, if is_path { usize::MAX } else { columns });
+                    let cut = fitting(word, if is_copied { usize::MAX } else { columns });
                     if cut == word.len() {
                         break;
                     }
@@ -182,6 +197,22 @@ impl Page {
         self.text.push('\n');
         self.text += &" ".repeat(indent);
     }
+}
+
+/// The words of a line. A command in backticks is one word.
+fn words(mut rest: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        rest = rest.trim_start_matches(' ');
+        let quoted =
+            rest.trim_start_matches('(').strip_prefix('`').and_then(|it| it.split_once('`'));
+        let command =
+            quoted.filter(|(inner, _)| inner.starts_with("whitewater ") || inner.contains(" -"));
+        let from = command.map_or(0, |(_, after)| rest.len() - after.len());
+
+        let word;
+        (word, rest) = rest.split_at(rest[from..].find(' ').map_or(rest.len(), |at| from + at));
+        Some(word).filter(|it| !it.is_empty())
+    })
 }
 
 /// The byte length of the longest prefix that fits into `columns`; at least one character.
@@ -241,6 +272,18 @@ mod tests {
     }
 
     #[test]
+    fn commands_and_indented_lines_are_never_wrapped() {
+        assert_eq!(
+            paragraph(9, 0, "run `whitewater list bugs`, or not"),
+            "run\n`whitewater list bugs`,\nor not\n"
+        );
+        assert_eq!(
+            paragraph(6, 1, "log:\n  a  =  1O\n\n        ^"),
+            " log:\n   a  =  1O\n\n         ^\n"
+        );
+    }
+
+    #[test]
     fn wide_characters_take_two_columns() {
         assert_eq!(paragraph(6, 0, "日本 語 x"), "日本\n語 x\n");
         assert_eq!(shortened("日本語", 5), "日本…");
@@ -256,23 +299,24 @@ mod tests {
     #[test]
     fn the_width_of_a_terminal_is_used_within_limits() {
         let columns = |width: Option<u16>| usable(width.map(Width));
-        assert_eq!([None, Some(20), Some(72), Some(300)].map(columns), [80, 60, 72, 100]);
+        assert_eq!([None, Some(20), Some(72), Some(300)].map(columns), [80, 30, 72, 100]);
     }
 
     proptest! {
-        #[test]
-        fn no_line_is_too_long_and_no_word_is_lost(
-            text in "[a-c日\u{1b} \n]{0,200}", columns in 10usize..40, indent in 0usize..5,
-        ) {
-            let laid_out = paragraph(columns, indent, &text);
-            for line in laid_out.lines() {
-                prop_assert!(width(line) <= columns, "{line:?} of {columns}");
-                prop_assert!(!line.contains(ESCAPE), "{line:?}");
+            #[test]
+            fn no_line_is_too_long_and_no_word_is_lost(
+                text in "[a-c日\u{1b} \n]{0,200}", columns in 10usize..40, indent in 0usize..5,
+            ) {
+                let text = Vec::from_iter(text.lines().map(str::trim_start)).join("\n");
+    let laid_out = paragraph(columns, indent, &text);
+                for line in laid_out.lines() {
+                    prop_assert!(width(line) <= columns, "{line:?} of {columns}");
+                    prop_assert!(!line.contains(ESCAPE), "{line:?}");
+                }
+                let letters = |text: &str| -> String {
+                    plain(&text.replace('\n', " ")).chars().filter(|char| *char != ' ').collect()
+                };
+                prop_assert_eq!(letters(&laid_out), letters(&text));
             }
-            let letters = |text: &str| -> String {
-                plain(&text.replace('\n', " ")).chars().filter(|char| *char != ' ').collect()
-            };
-            prop_assert_eq!(letters(&laid_out), letters(&text));
         }
-    }
 }

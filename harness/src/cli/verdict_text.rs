@@ -561,6 +561,9 @@ fn unknown(page: &mut Page, verdict: &RunVerdict, run: Option<&str>) {
         let meaning = meaning::meaning(&checks[0].name);
         let names: Vec<&str> = checks.iter().map(|check| check.name.as_str()).collect();
         let what = match (checks.as_slice(), meaning) {
+            ([check], Some(meaning)) if check.name == "completed" => {
+                format!("The run is incomplete, so it is not known {}", meaning.question)
+            }
             ([_], Some(meaning)) => format!("It is not known {} ({})", meaning.question, names[0]),
             _ => format!("These checks could not decide: {}", names.join(", ")),
         };

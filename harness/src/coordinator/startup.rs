@@ -26,11 +26,7 @@ impl Coordinator {
     pub(super) fn start_failure(&self, is_late: bool, out: &mut Vec<Action>) -> Option<String> {
         if let Some(why) = self.version_mismatch() {
             let suspect = Some(BreachKind::Hello);
-            out.push(Action::Note(Note::Unready(Unready {
-                node: None,
-                suspect,
-                all_answer: false,
-            })));
+            out.push(Action::Note(Note::Unready(Unready { suspect, ..Unready::default() })));
             return Some(why);
         }
         if !is_late || self.serves() {
@@ -41,7 +37,12 @@ impl Coordinator {
         let disagree = !is_silent && self.nodes.leader().is_some();
         let suspect = if disagree { Some(BreachKind::Status) } else { self.startup.suspect };
         let node = self.unready().into_iter().next();
-        out.push(Action::Note(Note::Unready(Unready { node, suspect, all_answer: !is_silent })));
+        out.push(Action::Note(Note::Unready(Unready {
+            node,
+            suspect,
+            all_answer: !is_silent,
+            ..Unready::default()
+        })));
 
         let (limit, why) = (self.startup.limit, self.why_not_serving());
         let breach = self.breaches.first.as_ref().map_or(String::new(), |it| format!("; {it}"));

@@ -54,6 +54,13 @@ fn every_finding(verdict: &RunVerdict) -> Vec<Finding> {
             signature.clone_from(&exit.signature);
         }
     }
+
+    // Soaks store signatures for later pages. A pattern with the secret still matches the alias.
+    for finding in &mut all {
+        if let Some(masked) = finding.signature.without_secrets() {
+            finding.aliases.push(std::mem::replace(&mut finding.signature, masked));
+        }
+    }
     all
 }
 

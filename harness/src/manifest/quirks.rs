@@ -51,6 +51,8 @@ pub struct Quirks {
     pub even_yields: bool,
     /// Faults ignore the leader that trace events name.
     pub no_elections: bool,
+    /// Faults also hit a service that only stops them.
+    pub faulted_switches: bool,
 }
 
 impl Manifest {
@@ -77,6 +79,7 @@ impl Manifest {
             shared_streams: is_lockstep && !self.internal.keys_draws,
             even_yields: is_lockstep && !self.internal.staggers_yields,
             no_elections: !self.internal.follows_elections,
+            faulted_switches: !self.internal.follows_elections,
         }
     }
 

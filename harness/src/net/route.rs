@@ -35,6 +35,14 @@ impl DirectRoute {
         self.0.dial().await
     }
 
+    /// The addresses of [`DirectRoute::ports`].
+    pub fn listeners(&self) -> BTreeSet<SocketAddr> {
+        match &self.0 {
+            Route::Loopback(_) => BTreeSet::new(),
+            Route::Namespace { netns, .. } => netns.listeners(),
+        }
+    }
+
     /// The TCP ports on which the node listens. Always empty without a network namespace.
     pub fn ports(&self) -> BTreeSet<u16> {
         match &self.0 {

@@ -183,8 +183,17 @@ fn start_error(why: &str, recorder: &Recorder) -> String {
     // The lines after the first quote a log.
     let (first, quoted) = why.split_at(why.find('\n').unwrap_or(why.len()));
     let mut error = manifest.name_services(first, &[]) + quoted;
-    if let Some(node) = manifest.internal.unready.as_ref().and_then(|it| it.node.as_ref()) {
-        error += &format!("; {}", end_of_log(&recorder.log_tail(node)));
+    if let Some(unready) = &manifest.internal.unready
+        && let Some(node) = &unready.node
+    {
+        if !unready.listeners.is_empty() {
+            let all = Vec::from_iter(unready.listeners.iter().map(ToString::to_string)).join(", ");
+            error += &manifest.name_services(&format!("; {node} listens on {all}"), &[]);
+        }
+        if unready.listeners.iter().any(|it| it.ip().is_loopback()) {
+            error += ", and other hosts cannot reach loopback: bind to {ip} or 0.0.0.0";
+        }
+        error += &format!("; {}", end_of_log(&recorder.last_output(node)));
     }
     let notes = manifest.internal.commands.iter().flat_map(|it| &it.notes);
     for caveat in manifest.caveats.iter().chain(notes) {

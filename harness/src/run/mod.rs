@@ -1,6 +1,7 @@
 //! Executes one scenario: resolves its defaults, prepares the system, drives runs and judges them.
 
 mod admission;
+mod antithesis;
 mod api;
 mod availability;
 mod built;

@@ -102,6 +102,7 @@ impl Prepared {
             shared_streams,
             even_yields,
             no_elections,
+            faulted_switches,
             ..
         } = recorded.quirks();
         self.quirks = Quirks {
@@ -112,6 +113,7 @@ impl Prepared {
             shared_streams,
             even_yields,
             no_elections,
+            faulted_switches,
             ..self.quirks
         };
         if self.built.system.client.is_some() {

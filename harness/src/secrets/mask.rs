@@ -2,10 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use std::path::Path;
+use std::sync::LazyLock;
 
 use base64::Engine as _;
 use memchr::memmem;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use regex_lite::{Match, Regex};
 use rustc_hash::FxHashSet;
 
 use super::Secret;
@@ -25,6 +28,22 @@ const ENDS: &[u8] = b"\n\"'`]<";
 /// What may stand between a name and its value.
 const SEPARATORS: [&str; 12] =
     [" ", r"\x09", "\t", "=", ":", ",", "\"", "'", "\\", ">", "&quot;", "&apos;"];
+
+/// The keys in whitewater's JSON whose values are its own words, or paths.
+const OWN_KEYS: [&str; 11] = [
+    "verdict",
+    "outcome",
+    "state",
+    "name",
+    "check",
+    "kind",
+    "mode",
+    "digest",
+    "directory",
+    "path",
+    "subject",
+];
+const PATH_BYTES_MAX: usize = 4_096;
 
 const ESCAPES: [fn(&str) -> String; 9] = [
     |text| text.replace('\\', r"\\").replace('\'', r"\'"),
@@ -81,6 +100,20 @@ impl Mask {
         report::masking::replaced(text, self.find(text.as_bytes()), OMITTED)
     }
 
+    /// Masks only within the strings of a JSON text that may have come from a product or its user.
+    pub fn json(&self, text: &str) -> String {
+        let mut found = self.find(text.as_bytes());
+        if !found.is_empty() {
+            let strings = foreign_strings(text);
+            found.retain(|secret| {
+                strings
+                    .get(strings.partition_point(|it| it.end < secret.end))
+                    .is_some_and(|it| it.start <= secret.start)
+            });
+        }
+        report::masking::replaced(text, found, OMITTED)
+    }
+
     pub fn html(&self, page: String) -> String {
         match self.is_empty() {
             true => page,
@@ -101,6 +134,7 @@ impl Mask {
             );
         }
 
+        found.retain(|it| !is_in_path(text, it));
         found.sort_by_key(|it| it.start);
         found.dedup_by(|next, last| {
             let overlaps = next.start <= last.end;
@@ -135,6 +169,37 @@ impl Mask {
             .last()
             .map(|it| it.length)
     }
+}
+
+/// The contents of the strings in a JSON text, except field names and the values of [`OWN_KEYS`].
+fn foreign_strings(text: &str) -> Vec<Range<usize>> {
+    static STRING: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r#""(?:[^"\\]|\\.)*""#).expect("a constant pattern"));
+    let is_foreign = |string: &Match<'_>| {
+        let is_field = text[string.end()..].starts_with(':')
+            && string.as_str().bytes().all(|it| it.is_ascii_lowercase() || b"\"_".contains(&it));
+        let key = text[..string.start()].strip_suffix("\": ").and_then(|it| it.rsplit('"').next());
+        let is_own =
+            key.is_some_and(|it| OWN_KEYS.contains(&it)) && !string.as_str().contains([' ', '=']);
+        !is_field && !is_own
+    };
+    STRING.find_iter(text).filter(is_foreign).map(|it| it.start() + 1..it.end() - 1).collect()
+}
+
+/// Whether a match lies in the name of a file on this host. Projects are often named like their
+/// throwaway passwords, and a masked path would be useless.
+fn is_in_path(text: &[u8], found: &Range<usize>) -> bool {
+    let is_in_word = |it: &&u8| !it.is_ascii_whitespace() && !b"\"'`<>()[]=:;,\\\x1b".contains(it);
+    let start = found.start
+        - text[..found.start].iter().rev().take(PATH_BYTES_MAX).take_while(is_in_word).count();
+    let rest = text[found.end..]
+        .iter()
+        .take(PATH_BYTES_MAX)
+        .take_while(|it| is_in_word(it) && **it != b'/');
+    let end = found.end + rest.count();
+
+    let has_slash = text[start..found.start].contains(&b'/') || text.get(end) == Some(&b'/');
+    has_slash && str::from_utf8(&text[start..end]).is_ok_and(|it| Path::new(it).exists())
 }
 
 fn value_after_name(values: &[String], text: &[u8], mut at: usize) -> Option<Range<usize>> {

@@ -3,6 +3,7 @@
 //! A run's secrets are derived from its scenario and its input files, so no list of them is stored,
 //! and a later command finds the same ones. Records keep their values, because replays need them.
 
+mod files;
 mod mask;
 mod rules;
 mod scan;
@@ -11,17 +12,16 @@ pub mod seen;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
+
 use std::sync::LazyLock;
 
 use results::{RunDir, Settings};
 
-use crate::manifest::{Bundle, Input, Inputs, Manifest};
+use crate::manifest::{Inputs, Manifest};
+use crate::system::env_file;
 pub use mask::Mask;
-use scan::{Scanner, Syntax};
+use scan::Scanner;
 
-/// Larger input files are not searched.
-const FILE_BYTES_MAX: u64 = 1 << 20;
 const NAMES_SHOWN: usize = 8;
 
 /// The secrets in this process's environment, such as a CI job's token. Nodes may inherit and log them.
@@ -67,12 +67,7 @@ impl Secrets {
 
     /// This host supplies the files and variables of which `run` has no copy.
     fn of(scenario: &Settings, inputs: Option<&Inputs>, run: Option<&RunDir>) -> Secrets {
-        let bundles = inputs.iter().flat_map(|it| it.bundles.iter().enumerate());
-        let files = bundles.flat_map(|(at, bundle)| {
-            let read = move |file| Some((file, read(run, at, bundle, file)?));
-            bundle.files.iter().filter_map(read)
-        });
-        let files = Vec::from_iter(files);
+        let files = files::of(scenario, inputs, run);
 
         let mut scanner = Scanner::default();
         for (name, value) in variables(inputs, &files) {
@@ -90,8 +85,8 @@ impl Secrets {
         }
 
         scanner.arguments(scenario.args.as_deref().unwrap_or_default());
-        for (file, text) in &files {
-            scanner.file(&file.path, text, Syntax::of(file));
+        for file in &files {
+            scanner.file(&file.path, &file.text, file.syntax);
         }
         Secrets(scanner.finish(&scenario.system))
     }
@@ -123,21 +118,10 @@ impl Secrets {
     }
 }
 
-fn read(run: Option<&RunDir>, at: usize, bundle: &Bundle, file: &Input) -> Option<String> {
-    let copy = run.map(|it| it.path().join(Bundle::directory(at)).join(&file.path));
-    let original = Path::new(&bundle.root).join(&file.path);
-
-    // Files in procfs claim to be empty, and a read of one may block.
-    let is_small = |it: std::fs::Metadata| it.is_file() && (1..=FILE_BYTES_MAX).contains(&it.len());
-    let path = copy.into_iter().chain([original]).find(|it| it.metadata().is_ok_and(is_small))?;
-    let text = String::from_utf8_lossy(&std::fs::read(path).ok()?).into_owned();
-    (!text.contains('\0')).then_some(text)
-}
-
 /// The values that a Compose file takes from `.env` files, or from the environment.
-fn variables(inputs: Option<&Inputs>, files: &[(&Input, String)]) -> BTreeMap<String, String> {
-    let env_files = files.iter().filter(|(file, _)| file.path.ends_with(".env"));
-    let assigned = env_files.flat_map(|(_, text)| text.lines()).filter_map(scan::assignment);
+fn variables(inputs: Option<&Inputs>, files: &[files::File]) -> BTreeMap<String, String> {
+    let env_files = files.iter().filter(|file| file.path.ends_with(".env"));
+    let assigned = env_files.flat_map(|file| env_file(&file.text));
 
     let programs = inputs.iter().flat_map(|it| it.programs.keys());
     let names = programs.filter_map(|it| it.strip_prefix("variable "));

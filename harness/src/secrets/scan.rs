@@ -11,8 +11,8 @@ use serde_json::Value as Json;
 use super::Secret;
 use super::mask::BYTES_MIN;
 use super::rules::{self, is_name_char, is_path, is_secret_name, is_token};
-use crate::manifest::{Input, suggests_secret};
-use crate::system::parse_yaml;
+use crate::manifest::suggests_secret;
+use crate::system::{env_file, parse_yaml};
 
 /// An ambiguous name with more values is a column of data.
 const AMBIGUOUS_VALUES_MAX: usize = 16;
@@ -41,10 +41,10 @@ pub enum Syntax {
 }
 
 impl Syntax {
-    pub fn of(file: &Input) -> Syntax {
-        match Path::new(&file.path).extension().and_then(|it| it.to_str()) {
+    pub fn of(path: &str, is_private: bool) -> Syntax {
+        match Path::new(path).extension().and_then(|it| it.to_str()) {
             Some("py" | "js" | "ts" | "rb" | "go" | "rs" | "c" | "java" | "lua") => Syntax::Code,
-            _ if file.omitted.as_deref() == Some(Input::SECRET) => Syntax::Private,
+            _ if is_private => Syntax::Private,
             _ => Syntax::Settings,
         }
     }
@@ -117,11 +117,15 @@ impl Scanner {
 
         if syntax == Syntax::Private || self.private_files.contains(file_name(path)) {
             let is_one_line = text.trim().lines().count() == 1;
+            env_file(text).iter().for_each(|(name, value)| self.opaque(name, value));
             for line in text.lines().map(str::trim) {
-                match assignment(line) {
-                    Some((name, value)) => self.opaque(&name, &value),
-                    None if is_one_line || is_token(line) => self.add(path, line),
-                    None => {}
+                // Base64 ends in padding.
+                let is_assignment = line
+                    .trim_end_matches('=')
+                    .split_once('=')
+                    .is_some_and(|(name, _)| name.chars().all(|it| is_name_char(it) || it == ' '));
+                if !is_assignment && (is_one_line || is_token(line)) {
+                    self.add(path, line);
                 }
             }
         }
@@ -138,8 +142,8 @@ impl Scanner {
                 let is_private = name.split('/').any(suggests_secret);
                 self.file(name, text, if is_private { Syntax::Private } else { Syntax::Settings });
             }
-            Json::String(text) => match assignment(text).filter(|_| name == "environment") {
-                Some((name, value)) => self.named(&name, &value),
+            Json::String(text) => match text.split_once('=').filter(|_| name == "environment") {
+                Some((name, value)) => self.named(name, &unquoted(value)),
                 None => self.named(name, text),
             },
             Json::Number(number) => self.named(name, &number.to_string()),
@@ -328,17 +332,6 @@ fn value_between<'a>(before: &str, after: &'a str) -> Option<&'a str> {
         None if before.trim_end().is_empty() => whole().filter(|it| !it.contains(' ')),
         _ => None,
     }
-}
-
-/// A line `NAME=value` of an environment file.
-pub fn assignment(line: &str) -> Option<(String, String)> {
-    let (name, value) = line.trim_start_matches('\u{feff}').trim().split_once('=')?;
-    let (name, value) = (name.trim_start_matches("export ").trim(), value.trim());
-    let value = if value.ends_with(['"', '\'']) { value } else { value.split(" #").next()? };
-
-    let is_padding = value.chars().all(|it| it == '=');
-    (name.chars().all(is_name_char) && !is_padding)
-        .then(|| (name.to_owned(), unquoted(value.trim())))
 }
 
 fn unquoted(word: &str) -> String {

@@ -1,5 +1,6 @@
 //! The secrets of all runs that this command has made or opened. They apply to the outputs that
-//! belong to no single run: the terminal, and summaries.
+//! belong to no single run: the terminal, and summaries. A finding is also stored in its masked
+//! form, so that a page of another command does not depend on this set.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
@@ -29,9 +30,9 @@ pub fn add_run(run: &RunDir) {
 }
 
 pub fn add(scenario: &Settings, inputs: Option<&Inputs>, run: Option<&RunDir>) {
-    let Settings { env, args, options, .. } = scenario;
+    let Settings { system, env, args, options, .. } = scenario;
     let texts = Vec::from_iter(options.iter().filter(|(_, value)| value.is_string()));
-    let source = format!("{:?}", (env, args, texts, inputs));
+    let source = format!("{:?}", (system, env, args, texts, inputs));
 
     let mut seen = lock();
     if seen.sources.insert(blake3::hash(source.as_bytes()).into()) {

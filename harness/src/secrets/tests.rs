@@ -1,6 +1,7 @@
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
+use super::scan::Syntax;
 use super::*;
 use crate::words::{markdown, truncate};
 
@@ -158,4 +159,30 @@ proptest! {
         let found = found_in("conf", &text, Syntax::Private).mask().find(text.as_bytes());
         prop_assert!(found.into_iter().all(|it| text.get(it).is_some()));
     }
+}
+
+#[test]
+fn our_own_words_and_paths_are_not_masked() {
+    let json = r#"{"verdict": "violation", "reason": "bad violation", "seed": 123456789012}"#;
+    assert_eq!(
+        mask_of("PASSWORD", "violation").json(json),
+        json.replace("bad violation", "bad OMITTED")
+    );
+    assert_eq!(mask_of("PASSWORD", "123456789012").json(json), json);
+
+    let project = tempfile::Builder::new().prefix("wordpress-").tempdir().unwrap();
+    let text = |word| format!("{}/out: login {word} at /v1/{word}", project.path().display());
+    assert_eq!(mask_of("PASSWORD", "wordpress").text(&text("wordpress")), text("OMITTED"));
+}
+
+#[test]
+fn a_compose_service_has_the_secrets_of_its_translation() {
+    let project = tempfile::tempdir().unwrap();
+    let file = project.path().join("compose.yml");
+    std::fs::write(&file, "services: { db: { image: a, environment: { DB_PASSWORD: '${OWN_WORD:-${SHARED_WORD}}' } } }").unwrap();
+    std::fs::write(file.with_file_name(".env"), r#"SHARED_WORD="plum\$tree""#).unwrap();
+
+    let mut scenario = crate::run::resolve(Default::default()).unwrap();
+    scenario.system = file.display().to_string();
+    assert_eq!(Secrets::of(&scenario, None, None).mask().text("login plum$tree"), "login OMITTED");
 }

@@ -74,6 +74,7 @@ pub use cache::sdk_library;
 pub use client::Client;
 pub use command_lines::{ClientCommand, CommandLine, CommandLines, Sign};
 pub use compose::yaml::parse as parse_yaml;
+pub(crate) use compose::{env_file, translated};
 pub use container::{Container, Volume, is_compose, recall_images};
 pub use error::SystemError;
 pub use http::{Exchange, Http, Request};

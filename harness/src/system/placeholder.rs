@@ -77,6 +77,8 @@ impl Places {
     pub fn of_system(mut self, name: &str, system: &System) -> Result<Places, SystemError> {
         let (name_or_path, _) = split_version(name);
         let file = Path::new(name_or_path).canonicalize().ok().filter(|path| path.is_file());
+        // As in `System::load`, a built-in name wins over a file, which may be that product's binary.
+        let file = file.filter(|_| !super::built_in_names().contains(&name_or_path));
         if let Some(folder) = file.as_deref().and_then(Path::parent) {
             self.set("system_dir", folder.display().to_string());
         } else if let Some(folder) = cache::write_files(name_or_path)? {

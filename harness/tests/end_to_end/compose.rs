@@ -357,3 +357,45 @@ fn two_projects_with_one_image_are_not_compared() {
     let done = scene.whitewater("soak --compose compose.yml --base old/compose.yml --runs 1");
     assert!(done.expect(USAGE).words().contains("give each build its own tag"));
 }
+
+#[test]
+#[ignore = "second tier"]
+fn a_catalogue_declares_pythons_assertions_and_the_service_that_stops_faults_is_spared() {
+    let Some(scene) = project("compose-catalogue") else { return };
+    script(
+        &scene,
+        "image/app/work.py",
+        "from antithesis.assertions import unreachable\nunreachable('wrong reply')",
+    );
+    crate::fixes::shell(
+        &scene,
+        "mkdir -p image/opt/antithesis/catalog; ln -s /app image/opt/antithesis/catalog",
+    );
+    script(&scene, "scripts/switch", "$ANTITHESIS_STOP_FAULTS 0; sleep 999");
+    let ask = "/scripts/signal; while :; do /scripts/ask; sleep 0.05; done";
+    std::fs::copy(scene.path("tests/main/parallel_driver_ask"), scene.path("scripts/ask")).unwrap();
+    compose(
+        &scene,
+        &[
+            ("db", "command: [/scripts/serve], expose: [7001], mem_limit: 50m"),
+            ("switch", "command: [bash, /scripts/switch]"),
+            ("workload", "command: [/scripts/work], depends_on: [db]"),
+        ],
+    );
+    let run = || whitewater(&scene, &format!("{RUN} {KILLS} --out out")).json();
+
+    // Without a record of the SDK, a reached assertion might have gone unseen.
+    script(&scene, "scripts/work", ask);
+    assert_eq!(check(&run(), "commands")["verdict"], "unknown");
+
+    let version = r#"echo '{"antithesis_sdk":{"language":{"name":"Python"}}}' >>$ANTITHESIS_OUTPUT_DIR/sdk.jsonl"#;
+    script(&scene, "scripts/work", &format!("{version}; {ask}"));
+    let verdict = run();
+    assert_eq!(verdict["verdict"], "valid", "{verdict}");
+    assert!(
+        ["`mem_limit`", "which calls"].iter().all(|it| verdict.to_string().contains(it)),
+        "{verdict}"
+    );
+    let faults = std::fs::read_to_string(scene.path("out/latest/faults.jsonl")).unwrap();
+    assert!(faults.contains("\"n1\"") && !faults.contains("\"n2\""), "{faults}");
+}

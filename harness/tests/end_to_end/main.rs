@@ -40,6 +40,7 @@ mod etcd_reports;
 mod exec;
 mod false_passes;
 mod findings;
+mod first_screens;
 mod fixes;
 mod foreign_workloads;
 mod formats;

@@ -44,6 +44,7 @@ fn no_page_shows_a_secret_and_files_for_replays_say_that_they_do() {
     scene.file("ci/db.conf", "masterauth config-hush\n");
     scene.file("ci/api.token", "private-hush\n");
     shell(&scene, "cc -o ci/shards shards.c -DFIXED");
+    shell(&scene, "cp -r ci base; sed -i /CORRUPT/d base/start");
 
     let soak = format!("soak {FLAGS} --runs 1 --shrink 0s --out soaks");
     for (command, code, text) in [
@@ -52,6 +53,7 @@ fn no_page_shows_a_secret_and_files_for_replays_say_that_they_do() {
         (&format!("run {FLAGS} --repeat 2 --format json"), VIOLATION, "login with OMITTED"),
         ("logs", VALID, "me:OMITTED@n1"),
         ("runs", VALID, "violation"),
+        ("runs --sql 'SELECT reason FROM runs'", VALID, "login with OMITTED"),
         ("export --format issue --budget 0s", VALID, "supply your own values"),
         ("export --format perfetto", VALID, ""),
         ("export --format pack --out bug.pack", VALID, "does not mask the values of"),
@@ -70,6 +72,20 @@ fn no_page_shows_a_secret_and_files_for_replays_say_that_they_do() {
         );
         assert!(!words.contains(MARK), "{command}: {words}");
     }
+
+    // A masked signature is still the change's own, and a merge needs no source of the secret.
+    let compared = shell(
+        &scene,
+        &format!(
+            "JOB_TOKEN=job-hush whitewater {soak}-of-change --base base/system.toml 2>&1 || true; rm -r ci base; whitewater soak merge soaks-of-change --out both 2>&1 || true"
+        ),
+    );
+    assert!(
+        compared.contains("CORRUPT")
+            && !compared.contains("equal findings")
+            && !compared.contains(MARK),
+        "{compared}"
+    );
 
     let pages = shell(
         &scene,

@@ -24,7 +24,7 @@ pub const FILE: &str = "whitewater-index.sqlite";
 const APPLICATION: i64 = 0x7777_6978;
 
 /// The schema version. A file of another version is rebuilt.
-const TABLES_VERSION: i64 = 1;
+const TABLES_VERSION: i64 = 2;
 
 /// How long to wait for another process's write lock.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(10);

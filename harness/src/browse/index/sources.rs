@@ -13,6 +13,7 @@ use crate::run::RunResult;
 use crate::search::soak::log::{self, Line, Record};
 use crate::search::soak::observe::{self, Place, Thresholds};
 use crate::search::soak::plan::Plan;
+use crate::secrets::seen;
 
 /// The depth limit below a symlink, which may point anywhere.
 const SYMLINK_DEPTH_MAX: usize = 4;
@@ -174,10 +175,18 @@ impl Source {
         let plan = Plan::read(&self.path.join("plan.json"))?;
         let soak = self.path.file_name().map(|name| name.to_string_lossy().into_owned());
         let soak = soak.unwrap_or_default();
+        // The records of earlier versions have no masked reason.
+        plan.cells.iter().for_each(|it| seen::add(&it.scenario, None, None));
+
         log::read_from(&self.log(), from, |line| {
             if let Line::Run(record) = line
                 && let Some(cell) = plan.cells.get(record.cell)
             {
+                record
+                    .kept
+                    .iter()
+                    .flat_map(|it| results::RunDir::open(&self.path.join(it)))
+                    .for_each(|it| seen::add_run(&it));
                 let kept = record.kept.as_ref().map(|kept| Path::new(&self.name).join(kept));
                 let row = Row {
                     id: format!("{soak}#{}", record.run),
@@ -218,6 +227,11 @@ impl Source {
             experiment: None,
             ended_unix_ms: began_ms,
         };
+        if verdict.verdict != results::Overall::Valid
+            && let Ok(run) = results::RunDir::open(&self.path)
+        {
+            seen::add_run(&run);
+        }
         let judged = RunResult::Judged(Box::new(verdict));
         let record = observe::record(place, &judged, Thresholds::default());
         Ok(Some(Row {
@@ -242,7 +256,7 @@ fn row(scenario: &Settings, record: Record) -> Row {
         verdict: record.verdict.as_str().to_owned(),
         violated: record.violated.join(","),
         undecided: record.undecided.join(","),
-        reason: record.masked_reason.unwrap_or(record.reason),
+        reason: record.masked_reason.unwrap_or_else(|| seen::masked(&record.reason)),
         ok: record.ok,
         p99_ms: record.p99_ms,
         outage_ms: record.outage_ms,

@@ -178,6 +178,10 @@ impl Server {
         let mut summary: serde_json::Value =
             serde_json::from_slice(&std::fs::read(file).ok()?).ok()?;
 
+        // The summaries of earlier versions may hold secrets.
+        let plan = crate::search::soak::plan::Plan::read(&self.folder.join(soak).join("plan.json"));
+        plan.iter().flat_map(|it| &it.cells).for_each(|it| seen::add(&it.scenario, None, None));
+
         let rows = summary.get_mut("table").and_then(|it| it.as_array_mut()).into_iter().flatten();
         for row in rows.filter(|it| it.is_object()) {
             let link = |name: &str, prefix, key: &str| {
@@ -218,10 +222,6 @@ impl Server {
         let why = [checks.replace(',', ", "), value("reason").to_owned()];
         let why: Vec<String> = why.into_iter().filter(|part| !part.is_empty()).collect();
 
-        let path = table.path(run, &self.folder).filter(|_| !why.is_empty());
-        path.iter()
-            .flat_map(|it| RunDir::open(&self.folder.join(it)))
-            .for_each(|it| seen::add_run(&it));
         Run {
             address: table.path(run, &self.folder).map(|path| address(RUN, path)),
             cells: SHOWN.iter().map(|column| value(column).to_owned()).collect(),

@@ -259,7 +259,7 @@ fn known(page: &mut Page, known: &KnownSummary) {
     match known.disuse {
         Some(Disuse::Gone) => note(YELLOW, format!("{title} is gone: remove its entry ({reason})")),
         Some(Disuse::NotSeen) => {
-            note(YELLOW, format!("{title} did not occur ({reason}): is it fixed?"))
+            note(YELLOW, format!("{title} did not occur in this soak ({reason})"))
         }
         _ if *count == 0 => {}
         _ if known.is_expired => {
@@ -447,7 +447,7 @@ mod tests {
             text.contains("whitewater run soaks/x/failures/linearizable/shrunk.toml"),
             "{text}"
         );
-        assert!(text.contains("log-matching did not occur (bug 8): is it fixed?"), "{text}");
+        assert!(text.contains("log-matching did not occur in this soak (bug 8)"), "{text}");
         assert!(lines.last().unwrap().contains("soaks/x/summary.md"), "{text}");
     }
 }

@@ -454,7 +454,18 @@ impl RealTime {
                 Action::CompleteLate(late) => self.records.write(|r| r.complete_late(now, &late)),
                 Action::Fault(event) => self.records.write(|r| r.fault(&event)),
                 Action::Flush => self.records.write(Recorder::flush),
-                Action::Note(note) => {
+                Action::Note(mut note) => {
+                    if let (
+                        crate::coordinator::event::Note::Unready(unready),
+                        Transport::Tcp(connections),
+                    ) = (&mut note, &self.transport)
+                        && let Some(route) = unready
+                            .node
+                            .as_ref()
+                            .and_then(|it| connections.network.direct_route(it))
+                    {
+                        unready.listeners = route.listeners();
+                    }
                     if note == *self.coordinator.probes_from() {
                         self.start_probing();
                     }

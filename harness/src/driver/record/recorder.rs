@@ -356,6 +356,11 @@ impl Recorder {
         log_tail_from(&self.run_dir.node_log(node), self.logs.get(node).map_or(0, |log| log.start))
     }
 
+    /// Like [`Recorder::log_tail`], but a service in a restart loop has the output of its earlier starts.
+    pub fn last_output(&self, node: &NodeId) -> Vec<String> {
+        log_tail_from(&self.run_dir.node_log(node), 0)
+    }
+
     pub(super) fn node_dir(&self, node: &NodeId) -> std::path::PathBuf {
         self.run_dir.node_dir(node)
     }

@@ -1,7 +1,8 @@
 //! The event loop of virtual time, and the interface that a driver implements for it.
 
 use std::cell::OnceCell;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use protocol::NodeId;
@@ -67,6 +68,11 @@ pub(super) trait Driver {
     fn begin_workload(&mut self) {}
 
     fn sample_stacks(&mut self) {}
+
+    /// The TCP addresses on which a node listens.
+    fn listeners(&self, _: usize) -> BTreeSet<SocketAddr> {
+        BTreeSet::new()
+    }
 
     /// See [`Snapshot::busy_loop`].
     fn busy_loop(&self) -> Option<String> {
@@ -329,6 +335,12 @@ pub(super) trait Driver {
             Action::CompleteLate(late) => sim.records.write(|it| it.complete_late(sim.now, &late)),
             Action::Fault(event) => sim.record_fault(event),
             Action::Flush => self.flush(),
+            Action::Note(Note::Unready(mut unready)) => {
+                let at = unready.node.as_ref().and_then(|it| sim.index(it));
+                unready.listeners = at.map(|it| self.listeners(it)).unwrap_or_default();
+                let sim = self.sim();
+                sim.records.write(|recorder| recorder.note(sim.now, Note::Unready(unready)));
+            }
             Action::Note(note) => {
                 let has_begun = note == Note::WorkloadBegan;
                 sim.records.write(|recorder| recorder.note(sim.now, note));

@@ -10,6 +10,7 @@ use serde_json::json;
 use super::integrity::FileDamage;
 use crate::judge::finding::{Examined, Finding, Findings};
 use crate::judge::signature::{Signature, text};
+use crate::manifest::{Declaration, Manifest};
 use crate::words::plural;
 
 /// The check's name.
@@ -22,6 +23,34 @@ const NAMED_MAX: usize = 3;
 #[derive(Serialize)]
 struct Details<'a> {
     failures: &'a [Failure],
+}
+
+/// Adds the catalogue of Python's assertions, if that SDK has shown that its output reaches the run.
+pub fn declare(manifest: &Manifest, scanned: &mut Scanned) {
+    let is_version = |line: &[u8]| {
+        [&b"\"antithesis_sdk\""[..], b"\"Python\""]
+            .iter()
+            .all(|it| memchr::memmem::find(line, it).is_some())
+    };
+    let has_version = |path: &std::path::PathBuf| {
+        results::history::HistorySource::path(&results::compressed::find(path))
+            .any_line(&crate::judge::subjects::until_interrupted(), is_version)
+    };
+    if manifest.internal.catalogue.is_empty() || !scanned.files.iter().any(has_version) {
+        return;
+    }
+
+    let Scanned { assertions, coverage, .. } = scanned;
+    for (message, declaration) in &manifest.internal.catalogue {
+        assertions.known.insert(message.clone());
+        match declaration {
+            Declaration::Always => _ = assertions.always.entry(message.clone()).or_default(),
+            Declaration::Sometimes => _ = assertions.sometimes.entry(message.clone()).or_default(),
+            Declaration::Optional => {}
+        }
+    }
+    coverage.always.clone_from(&assertions.always);
+    coverage.sometimes.clone_from(&assertions.sometimes);
 }
 
 /// `None` if the run has no source of assertions.

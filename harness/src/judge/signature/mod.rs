@@ -206,7 +206,7 @@ impl Signature {
         self.check == CRASH && (is_status || self.cause.ends_with(crash_log::LAST_LINE))
     }
 
-    pub(super) fn is_about_progress(&self) -> bool {
+    pub(crate) fn is_about_progress(&self) -> bool {
         [LIVENESS, AVAILABILITY].contains(&self.check.as_str())
             || self.check == REPLICAS && self.anomaly() == UNANSWERED
     }
@@ -241,6 +241,13 @@ impl Signature {
     pub fn line(&self) -> Option<u32> {
         let (_, line) = self.cause.strip_suffix(']')?.rsplit_once(" [line ")?;
         line.parse().ok()
+    }
+
+    /// Its masked form, if it has a secret. As a pattern, that matches the exact one.
+    pub(super) fn without_secrets(&self) -> Option<Signature> {
+        let masked =
+            self.is_message().then(|| seen::masked(&self.cause)).filter(|it| *it != self.cause)?;
+        Some(Signature::new(&self.check, text::of(&masked)))
     }
 
     /// The pattern that reports show: a wildcard replaces each secret.

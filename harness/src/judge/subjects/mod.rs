@@ -12,6 +12,7 @@ use results::{RunDir, shown};
 use super::logs::Logs;
 use etcd_report::is_client_file;
 use folder::{Entries, Entry, Location};
+pub(super) use logs::until_interrupted;
 
 /// The suffixes of history files within a directory.
 const HISTORY_SUFFIXES: [&str; 6] =

@@ -208,6 +208,11 @@ impl NetNamespace {
         self.ports.subscribe()
     }
 
+    pub(crate) fn listeners(&self) -> BTreeSet<std::net::SocketAddr> {
+        let scanner = self.scanner.lock().unwrap_or_else(PoisonError::into_inner);
+        scanner.sock_diag.as_ref().and_then(|it| it.listeners().ok()).unwrap_or_default()
+    }
+
     /// Records a start or exit of the node.
     pub fn set_running(&self, is_running: bool) {
         *self.is_running.lock().unwrap_or_else(PoisonError::into_inner) = is_running;

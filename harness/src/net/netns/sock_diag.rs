@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::{AsFd as _, OwnedFd};
 
 use nix::libc;
@@ -34,16 +35,24 @@ impl SockDiag {
     /// # Errors
     /// The kernel lacks sock_diag support.
     pub fn ports(&self) -> io::Result<BTreeSet<u16>> {
+        Ok(self.listeners()?.iter().map(SocketAddr::port).collect())
+    }
+
+    pub(super) fn listeners(&self) -> io::Result<BTreeSet<SocketAddr>> {
         self.dump(libc::IPPROTO_TCP, TCP_LISTEN)
     }
 
     /// The ports of unconnected UDP sockets; none if the kernel lacks udp_diag.
     pub(super) fn udp_ports(&self) -> BTreeSet<u16> {
-        self.dump(libc::IPPROTO_UDP, TCP_CLOSE).unwrap_or_default()
+        self.dump(libc::IPPROTO_UDP, TCP_CLOSE)
+            .unwrap_or_default()
+            .iter()
+            .map(SocketAddr::port)
+            .collect()
     }
 
-    fn dump(&self, protocol: i32, state: u32) -> io::Result<BTreeSet<u16>> {
-        let mut ports = BTreeSet::new();
+    fn dump(&self, protocol: i32, state: u32) -> io::Result<BTreeSet<SocketAddr>> {
+        let mut addresses = BTreeSet::new();
         for family in [libc::AF_INET, libc::AF_INET6] {
             let mut request = vec![family as u8, protocol as u8, 0, 0];
             request.extend((1_u32 << state).to_ne_bytes());
@@ -52,13 +61,21 @@ impl SockDiag {
             for Payload(reply) in
                 netlink::request(self.kernel.as_fd(), SOCK_DIAG_BY_FAMILY, dump, &request)?
             {
-                // `inet_diag_msg.id.idiag_sport`, in network byte order.
-                if let Some([high, low]) = reply.get(4..6) {
-                    ports.insert(u16::from_be_bytes([*high, *low]));
+                // `idiag_sport` and `idiag_src` of `inet_diag_msg.id`, in network byte order.
+                if let Some(&[_, _, _, _, high, low, _, _, ref source @ ..]) =
+                    reply.first_chunk::<24>()
+                {
+                    let [a, b, c, d, ..] = *source;
+                    let ip = if family == libc::AF_INET {
+                        IpAddr::from([a, b, c, d])
+                    } else {
+                        IpAddr::from(*source)
+                    };
+                    addresses.insert(SocketAddr::new(ip, u16::from_be_bytes([high, low])));
                 }
             }
         }
-        Ok(ports)
+        Ok(addresses)
     }
 }
 

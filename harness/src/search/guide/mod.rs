@@ -77,7 +77,7 @@ impl Search {
         }
     }
 
-    /// The default for this kind of system; see docs/evidence/measurements.md#detection.
+    /// The default for this kind of system; see docs/reference/search.md#choice-of-defaults.
     pub fn default_for(prepared: &Prepared) -> Search {
         match Search::with_corpus_for(prepared) {
             Search::Episodes if prepared.draws(|it| sequences::FAULTS.contains(&it)) => {
@@ -141,7 +141,7 @@ impl From<Origin> for Proposal {
 }
 
 /// The heuristics that are disabled because they were not worth their CPU time; see
-/// docs/evidence/measurements.md#detection.
+/// docs/reference/search.md#choice-of-defaults.
 pub fn switched_off() -> Vec<String> {
     ["consequences", "lulls"].map(str::to_owned).into()
 }

@@ -223,7 +223,9 @@ impl Issue {
         let terms =
             self.repeats_with.as_ref().map(|it| format!(" It repeats exactly {}.", escaped(it)));
         let system = crate::system::without_version(&scenario.system);
-        let beside = match Path::new(system).is_file() {
+        let beside = match Path::new(system).is_file()
+            && !crate::system::built_in_names().contains(&system)
+        {
             true => format!(" It needs the file {}, which this page lacks.", code(system)),
             false => String::new(),
         };

@@ -273,6 +273,10 @@ impl Confirmation {
             confirmation.steps.sort_by_key(|it| it.time);
         }
 
+        // A lack of progress begins at its time. Any other finding is complete by then.
+        if finding.time_ns.is_some() && !finding.signature.is_about_progress() {
+            confirmation.steps.retain(|it| it.time <= finding.time_ns);
+        }
         confirmation.steps.push(untimed(format!("{}: {}", violation.name, violation.reason)));
         if detail == Detail::Outline {
             // An outline timeline omits the counterexample, so append it.

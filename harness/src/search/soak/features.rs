@@ -146,7 +146,10 @@ impl Features {
     /// Adds a node's log. A crash report, which begins with one of `reports`, is part of the symptom.
     fn add_log(&mut self, log: impl Iterator<Item = (u64, Vec<u8>)>, reports: &[String]) {
         let mut report_end = 0;
-        for (time, line) in log {
+        // State lines differ only in their numbers and fields, which explain nothing.
+        let is_state =
+            |line: &[u8]| memchr::memmem::find(line, protocol::state::MARKER.as_bytes()).is_some();
+        for (time, line) in log.filter(|(_, line)| !is_state(line)) {
             if reports.iter().any(|it| it.as_bytes() == line.trim_ascii()) {
                 report_end = time.saturating_add(REPORT_NS);
             }

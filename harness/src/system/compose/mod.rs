@@ -109,6 +109,28 @@ pub fn translate(path: &Path, environment: &Environment<'_>) -> Result<Translati
     })
 }
 
+/// The text of a translation that opens no image.
+pub fn translated(path: &Path) -> Option<String> {
+    let environment = Environment {
+        variable: &|name| std::env::var(name).ok(),
+        inspect: &|_| ImageFacts::default(),
+        needs_workload: false,
+    };
+    translate(path, &environment).ok().map(|it| it.text)
+}
+
+/// The variables of a text that may be an environment file. Malformed lines are skipped.
+pub fn env_file(text: &str) -> Env {
+    let (mut interpolator, mut env) = (syntax::Interpolator::default(), Env::new());
+    let mut read = |text: &str| {
+        interpolator.env_file(text.trim_start_matches('\u{feff}'), &|_| None, &mut env)
+    };
+    if read(text).is_err() {
+        text.lines().for_each(|line| _ = read(line));
+    }
+    env
+}
+
 /// `message: a, b`, or `None` without subjects.
 fn format_note(message: &str, subjects: &BTreeSet<String>) -> Option<String> {
     let list = Vec::from_iter(subjects.iter().map(String::as_str)).join(", ");

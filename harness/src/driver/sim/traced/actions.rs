@@ -45,6 +45,10 @@ impl Driver for Traced {
         self.record_stacks();
     }
 
+    fn listeners(&self, at: usize) -> std::collections::BTreeSet<std::net::SocketAddr> {
+        self.machine.listening_addresses(at)
+    }
+
     fn busy_loop(&self) -> Option<String> {
         super::caveats::sentences(std::slice::from_ref(self.machine.busy_loop()?)).pop()
     }
