@@ -226,9 +226,12 @@ pub struct Internal {
     /// Whether a fault on the leader was due while nothing had named a leader.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub guessed_leader: bool,
-    /// The assertions in the images' Python sources, by their messages.
+    /// The node that got no faults, because it stops them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub spared_switch: Option<NodeId>,
+    /// The assertions in the Python sources of each node, and of the client program.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub catalogue: BTreeMap<String, Declaration>,
+    pub catalogues: BTreeMap<NodeId, Catalogue>,
     /// The parts of a project that the run does not test.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub untested_parts: Vec<String>,
@@ -386,6 +389,9 @@ impl UnclearOutput {
     /// The built-in clients report such an output as an error whose text begins with this.
     pub const PREFIX: &str = "neither a value nor a known error, ";
 }
+
+/// Assertions, by their messages.
+pub type Catalogue = BTreeMap<String, Declaration>;
 
 /// The kind of an assertion in a catalogue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -370,6 +370,8 @@ pub enum Note {
     PartialEpisodes,
     /// A fault on the leader was due, and nothing had named a leader.
     GuessedLeader,
+    /// A fault has left out the node that stops faults.
+    SparedSwitch(NodeId),
     /// The outcomes of test commands so far.
     Commands(crate::manifest::CommandResults),
     /// Whether the nodes served the test commands.

@@ -273,6 +273,7 @@ impl Coordinator {
     /// Records data between the test commands and a node. It must be reported before the exit of
     /// the command.
     pub fn traffic(&mut self, now: Nanos, traffic: Traffic) {
+        self.faults.plan.switch.take_if(|it| Some(&*it) == traffic.node.as_ref());
         self.commands.iter_mut().for_each(|it| it.traffic(now, &traffic));
     }
 

@@ -111,8 +111,8 @@ pub struct FaultPlan {
     pub clock_errors_max: BTreeMap<&'static str, Nanos>,
     /// The hosts of test services, which get network faults only.
     pub test_hosts: Vec<NodeId>,
-    /// The nodes that get no faults, besides the spared ones.
-    pub exempt: Vec<NodeId>,
+    /// The node whose script stops faults. It is cleared if the tests talk to that node.
+    pub switch: Option<NodeId>,
     /// How membership changes affect processes.
     pub membership: Option<Membership>,
     pub actions: BTreeMap<String, ActionPlan>,

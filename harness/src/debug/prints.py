@@ -90,7 +90,9 @@ def run_prints(statements: list[Statement], continues: bool) -> None:
     for setting in "print pretty off", "print array off", "may-call-functions off":
         gdb.execute(f"set {setting}")
     refusals = [refusal(*it) for it in enumerate(statements)]
-    emit(survey={"refusals": refusals, "nodes": [it.name for it in gdb.selected_inferior().threads()]})
+    nodes = [it.name for it in gdb.selected_inferior().threads()]
+    imports = gdb.execute("info functions -q ^dlopen@plt$", to_string=True) if any(refusals) else ""
+    emit(survey={"refusals": refusals, "nodes": nodes, "loads_libraries": "dlopen@plt" in imports})
 
     if continues:
         gdb.execute("handle all nostop noprint")

@@ -33,6 +33,8 @@ pub struct Survey {
     pub refusals: Vec<Option<String>>,
     /// The nodes that run this executable.
     pub nodes: Vec<String>,
+    /// A refused place may be in a library that it loads later.
+    pub loads_libraries: bool,
 }
 
 pub struct Printed {

@@ -14,6 +14,7 @@ NAMES_MAX = 10
 OPERAND = r"\*?[\w$][\w.\[\]]*"
 STRING = r'"(?:[^"\\]|\\.)*"'
 ELEMENTS_MAX = 1 << 20
+RUST_TEXT = r"&(mut )?(str|\[u8\])$|alloc::(string::String|vec::Vec<u8,|boxed::Box<(str|\[u8\]),)"
 
 
 class Text:
@@ -29,10 +30,10 @@ def read(address: gdb.Value, length: int) -> bytes:
 
 
 def go_bytes(value: gdb.Value) -> str:
-    """Go's own printer lists the numbers."""
+    """Go's own printers list the numbers of a []byte, and drop the bytes of a string that are not UTF-8."""
     length = int(value["len"])
     shown = min(length, int(gdb.parameter("print elements") or length))
-    return repr(read(value["array"], shown)) + ("..." if shown < length else "")
+    return repr(read(value[value.type.fields()[0]], shown)) + ("..." if shown < length else "")
 
 
 def go_error(value: gdb.Value) -> str:
@@ -41,8 +42,11 @@ def go_error(value: gdb.Value) -> str:
         return "nil"
     itab = value["tab"].dereference()
     method = gdb.execute(f"info symbol {int(itab[itab.type.fields()[-1]][0])}", to_string=True).split(" in section")[0]
-    name = re.sub(r"\(\*|\)|\.Error$", "", method)
-    return f"{name}{value['data'].cast(gdb.lookup_type(name).pointer()).dereference().format_string(max_depth=2)}"
+    name = re.sub(r"\(\*|\)|(\.Error|\[Error\])$", "", method)
+    dynamic, data = gdb.lookup_type(name), value["data"]
+    # An interface holds a value directly if that is a single pointer, and then calls its own method.
+    held = data.cast(dynamic.pointer()).dereference() if "(*" in method else data.cast(dynamic)
+    return f"{name} {held.format_string(max_depth=2)}"
 
 
 def find_go_printer(value: gdb.Value) -> Text | None:
@@ -53,7 +57,7 @@ def find_go_printer(value: gdb.Value) -> Text | None:
             data, length = (value[it] for it in value.type.fields()[:2])
             if data.is_optimized_out or length.is_optimized_out:
                 return Text("<optimized out>")
-            if name == "[]uint8":
+            if name == "[]uint8" or (name == "string" and "\ufffd" in read(data, min(int(length), 4096)).decode(errors="replace")):
                 return Text(go_bytes(value))
             if name != "string" and (value["cap"].is_optimized_out or not 0 < int(length) <= int(value["cap"])):
                 count = min(int(length), int(gdb.parameter("print elements") or ELEMENTS_MAX))
@@ -113,19 +117,28 @@ def find_field(value: gdb.Value, *names: str) -> gdb.Value:
 
 
 def length_of(value: gdb.Value) -> int:
+    if is_go() and value.type.strip_typedefs().code == gdb.TYPE_CODE_PTR and not value:
+        return 0
     return int(find_field(value, "len", "length", "items", "used", "count"))
 
 
 def has_text(value: gdb.Value, text: bytes) -> bool:
     if referent(value).type.strip_typedefs().code != gdb.TYPE_CODE_STRUCT:
         return value.string("latin-1").encode("latin-1").split(b"\0")[0] == text
+    if not is_go() and not re.match(RUST_TEXT, str(referent(value).type)):
+        raise gdb.error(f"Cannot compare {value.type} with a string.")
     return length_of(value) == len(text) and read(find_field(value, "str", "array", "data_ptr", "pointer"), len(text)) == text
+
+
+def variants_of(enum: gdb.Type) -> str:
+    """The type of a value has only its active variant."""
+    return " ".join(it.name or "" for it in gdb.lookup_type(enum.name or "").fields())
 
 
 def evaluate_term(term: re.Match[str]) -> str:
     if term["sized"]:
         return str(length_of(evaluate(term["sized"])))
-    if not term["left"]:
+    if not term["left"] or (term["right"] == "nil" and not is_go()):
         return term[0]
 
     value, right = evaluate(term["left"]), term["right"]
@@ -133,12 +146,14 @@ def evaluate_term(term: re.Match[str]) -> str:
         shown = referent(value).format_string(raw=True, max_depth=1)
         if shown.startswith("<"):
             raise gdb.error(shown)
+        if not re.search(rf"\b{term['variant']}\b", variants_of(referent(value).type)):
+            raise gdb.error(f"{value.type} has no variant {term['variant']}.")
         holds = bool(re.search(rf"::{term['variant']}(?:[({{]|$)", shown))
     elif right == "nil":
         is_struct = value.type.strip_typedefs().code == gdb.TYPE_CODE_STRUCT
         holds = not int(find_field(value, "tab", "_type", "array") if is_struct else value)
     else:
-        holds = has_text(value, ast.literal_eval(right).encode())
+        holds = has_text(value, ast.literal_eval("b" + right.encode().decode("ascii", "backslashreplace")))
     return "(1 == 1)" if holds != (term["operator"] == "!=") else "(1 == 0)"
 
 
@@ -148,10 +163,12 @@ def evaluate(expression: str) -> gdb.Value:
     terms = rf"{comparison}|(?<![\w$.])len\((?P<sized>{OPERAND})\)|{STRING}"
 
     # The left side may guard the right one.
-    first, *rest = expression.split("&&", 1)
+    operator = "||" if "||" in expression else "&&"
+    first, *rest = expression.split(operator, 1)
     is_whole = first.count("(") == first.count(")") and first.count('"') % 2 == 0
-    if rest and is_whole and not re.search(r"\|\||\?", expression):
-        return gdb.Value(bool(evaluate(first)) and bool(evaluate(rest[0])))
+    if rest and is_whole and "?" not in expression:
+        holds = bool(evaluate(first))
+        return gdb.Value(holds if holds == (operator == "||") else bool(evaluate(rest[0])))
     return evaluate_plain(re.sub(terms, evaluate_term, expression))
 
 
@@ -160,6 +177,9 @@ def evaluate_plain(expression: str) -> gdb.Value:
     try:
         return gdb.parse_and_eval(expression)
     except gdb.error as error:
+        # At the end of a replay there is no frame, and so a library's symbol may hide the program's.
+        if "unknown type" in str(error) and (symbol := gdb.lookup_global_symbol(expression)):
+            return symbol.value()
         missing = re.match(r'No symbol "(\w+)"', str(error))
         pointer = missing and gdb.lookup_symbol(f"&{missing[1]}")[0]
         if not missing or not pointer:
@@ -174,10 +194,18 @@ def functions_ending_in(suffix: str) -> list[str]:
     return sorted(set(re.findall(rf"[\s*]((?:[^\s*]\S*[./:])?{re.escape(suffix)})(?:[(;]|$)", listing, re.MULTILINE)))
 
 
+def rust_methods(location: str) -> list[str]:
+    """The instances of a generic function, and the methods of traits, whose paths have `{impl#N}` in place of the type."""
+    *path, name = location.split("::")
+    listing = gdb.execute(f"with language rust -- info functions -q ::{name}", to_string=True) if name.isidentifier() else ""
+    found = re.findall(rf"fn (.*?::{re.escape(name)}(?:<.*?>)?)(\(.*)", listing)
+    return sorted({function for function, rest in found if not path or re.search(rf"\b{re.escape(path[-1])}\b", function + rest)})
+
+
 def resolve(location: str) -> str:
     """gdb knows a function of Go or Rust only with its whole path, so a suffix is looked up here."""
     if not re.search(r"(?<!:):(?!:)|'|^\*", location) and not gdb.lookup_global_symbol(location):
-        names = functions_ending_in(location)
+        names = functions_ending_in(location) or rust_methods(location)
         if len(names) > 1 and location not in names:
             raise gdb.error("It may be " + " or ".join(names[:NAMES_MAX]))
         if is_go() and not names and "/" not in location:
@@ -235,6 +263,13 @@ class LocationWatch(gdb.Command):
             raise gdb.GdbError(error) from None
 
 
+def announce() -> None:
+    """The stub may have shown a watchpoint an old value, which the user must not see beside new ones."""
+    if any(it.expression for it in gdb.breakpoints()) and gdb.selected_inferior().threads():
+        gdb.execute("maintenance packet qAnnounced", to_string=True)
+        gdb.execute("maintenance flush dcache", to_string=True)
+
+
 def follow_replay(nodes: list[str], ids_per_node: int) -> None:
     """Shows the node in the names of threads, and with the time in the prompt."""
 
@@ -248,13 +283,8 @@ def follow_replay(nodes: list[str], ids_per_node: int) -> None:
         except (gdb.error, AttributeError):
             return "(gdb) "
 
-    def announce(_: gdb.StopEvent) -> None:
-        """The stub may have shown a watchpoint an old value, which the user must not see beside new ones."""
-        if any(it.expression for it in gdb.breakpoints()):
-            gdb.execute("maintenance packet qAnnounced", to_string=True)
-            gdb.execute("maintenance flush dcache", to_string=True)
-
-    gdb.events.stop.connect(announce)
+    # Unlike the event `stop`, the hook precedes the displays.
+    gdb.execute("define hook-stop\npython announce()\nend")
     gdb.events.new_thread.connect(name_thread)
     gdb.prompt_hook = prompt
 

@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use protocol::NodeId;
+use results::assertions::CLIENT_PROGRAM;
 
 use super::Prepared;
 use crate::host::antithesis::STOP_FAULTS;
-use crate::manifest::Declaration;
+use crate::manifest::Catalogue;
 use crate::system::image::children;
 use crate::system::{Container, Role};
 
@@ -20,31 +21,19 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 
 impl Prepared {
     /// The assertions in the images' Python sources. That SDK declares none by itself.
-    pub(super) fn catalogue(&self) -> BTreeMap<String, Declaration> {
-        let (mut all, mut seen) = (BTreeMap::new(), BTreeSet::new());
-        for container in self.built.system.all_roles().filter_map(|it| it.container.as_ref()) {
-            let mut pending = vec![PathBuf::from(CATALOGUE)];
-            while let Some(path) = pending.pop()
-                && seen.len() < FILES_MAX
-            {
-                let on_host = container
-                    .host_path(&path)
-                    .filter(|it| !path.ends_with("site-packages") && seen.insert(it.clone()));
-                let names = on_host.iter().flat_map(|it| children(it).unwrap_or_default());
-                pending.extend(names.filter_map(|it| Some(path.join(it.file_name()?))));
-                pending.extend(container.mount_points(&path).iter().map(|it| path.join(it)));
-
-                let source = on_host
-                    .filter(|_| path.extension().is_some_and(|it| it == "py"))
-                    .and_then(|it| text_of(&it));
-                all.extend(python::assertions(&source.unwrap_or_default()));
-            }
-        }
-        all
+    pub(super) fn catalogues(&self) -> BTreeMap<NodeId, Catalogue> {
+        let nodes = self.nodes();
+        let of_host = |node: Option<&NodeId>| {
+            let catalogue =
+                catalogue(self.built.system.role_of_host(node, &nodes)?.container.as_ref()?);
+            (!catalogue.is_empty())
+                .then(|| (node.cloned().unwrap_or(CLIENT_PROGRAM.into()), catalogue))
+        };
+        nodes.iter().map(Some).chain([None]).filter_map(of_host).collect()
     }
 
-    /// The nodes that only switch faults off and on. A fault on one would outlast the limit that it sets.
-    pub(super) fn fault_switches(&self) -> Vec<NodeId> {
+    /// The node that seems only to switch faults off and on. A fault on it would outlast the limit that it sets.
+    pub(super) fn fault_switch(&self) -> Option<NodeId> {
         let (system, nodes) = (&self.built.system, self.nodes());
         let is_switch = |node: &&NodeId| {
             let Some((name, role)) = system.roles.of(node, &nodes) else { return false };
@@ -61,24 +50,43 @@ impl Prepared {
                 && !role.is_spared()
                 && role.container.as_ref().is_some_and(|it| stops_faults(role, it))
         };
-        nodes.iter().filter(|_| !self.quirks.faulted_switches).filter(is_switch).cloned().collect()
+
+        // Several such nodes may share an entrypoint, and be the product.
+        match Vec::from_iter(nodes.iter().filter(is_switch))[..] {
+            [only] if !self.quirks.faulted_switches => Some(only.clone()),
+            _ => None,
+        }
     }
 
-    /// What the project asks for, or has, and the run does not test.
+    /// What the project asks for, and the run does not test.
     pub(super) fn untested_parts(&self) -> Vec<String> {
         let notes = self.built.system.compose.iter().flat_map(|it| &it.notes);
         let keys = notes
             .flat_map(|it| it.split([' ', ',']))
             .filter(|it| ["mem_limit", "deploy.resources"].contains(it));
-        let limits = keys.map(|key| format!("`{key}`, which is not enforced"));
-        limits
-            .chain(
-                self.fault_switches()
-                    .iter()
-                    .map(|it| format!("faults on {it}, which calls {STOP_FAULTS}")),
-            )
-            .collect()
+        keys.map(|key| format!("`{key}`, which is not enforced")).collect()
     }
+}
+
+fn catalogue(container: &Container) -> Catalogue {
+    let (mut all, mut seen, mut pending) =
+        (Catalogue::new(), BTreeSet::new(), vec![PathBuf::from(CATALOGUE)]);
+    while let Some(path) = pending.pop()
+        && seen.len() < FILES_MAX
+    {
+        let on_host = container
+            .host_path(&path)
+            .filter(|it| !path.ends_with("site-packages") && seen.insert(it.clone()));
+        let names = on_host.iter().flat_map(|it| children(it).unwrap_or_default());
+        pending.extend(names.filter_map(|it| Some(path.join(it.file_name()?))));
+        pending.extend(container.mount_points(&path).iter().map(|it| path.join(it)));
+
+        let source = on_host
+            .filter(|_| path.extension().is_some_and(|it| it == "py"))
+            .and_then(|it| text_of(&it));
+        all.extend(python::assertions(&source.unwrap_or_default()));
+    }
+    all
 }
 
 /// Whether a service serves nothing, and its command or a script in that command stops faults.
@@ -91,7 +99,9 @@ fn stops_faults(role: &Role, container: &Container) -> bool {
     let mut texts = words.map(str::to_owned).chain(scripts.filter_map(|it| text_of(&it)));
     container.tcp_ports.is_empty()
         && container.healthcheck.is_empty()
-        && texts.any(|it| it.contains(STOP_FAULTS))
+        && texts.any(|it| {
+            it.lines().any(|line| line.contains(STOP_FAULTS) && !line.trim_start().starts_with('#'))
+        })
 }
 
 fn text_of(path: &Path) -> Option<String> {

@@ -86,7 +86,7 @@ impl Prepared {
             aim: self.aim(),
             clock_errors_max: clock_errors_max(scenario, system),
             test_hosts: test_hosts.unwrap_or_default(),
-            exempt: self.fault_switches(),
+            switch: self.fault_switch(),
             membership: system.membership.clone(),
             actions: system
                 .described_actions()

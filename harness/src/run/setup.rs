@@ -228,7 +228,7 @@ impl Prepared {
         manifest.internal.keys_draws = !self.quirks.shared_streams;
         manifest.internal.staggers_yields = !self.quirks.even_yields;
         manifest.internal.follows_elections = !self.quirks.no_elections;
-        manifest.internal.catalogue = self.catalogue();
+        manifest.internal.catalogues = self.catalogues();
         manifest.internal.untested_parts = self.untested_parts();
         manifest.internal.silences = (!self.quirks.no_silences).then(Default::default);
         manifest.internal.has_sql = self.built.system.sql().is_some();

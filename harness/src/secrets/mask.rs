@@ -10,6 +10,7 @@ use memchr::memmem;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use regex_lite::{Match, Regex};
 use rustc_hash::FxHashSet;
+use serde::de::IgnoredAny;
 
 use super::Secret;
 use crate::manifest::OMITTED;
@@ -29,21 +30,12 @@ const ENDS: &[u8] = b"\n\"'`]<";
 const SEPARATORS: [&str; 12] =
     [" ", r"\x09", "\t", "=", ":", ",", "\"", "'", "\\", ">", "&quot;", "&apos;"];
 
-/// The keys in whitewater's JSON whose values are its own words, or paths.
-const OWN_KEYS: [&str; 11] = [
-    "verdict",
-    "outcome",
-    "state",
-    "name",
-    "check",
-    "kind",
-    "mode",
-    "digest",
-    "directory",
-    "path",
-    "subject",
-];
-const PATH_BYTES_MAX: usize = 4_096;
+/// The keys in whitewater's JSON whose values are its own words, except within evidence.
+const OWN_KEYS: [&str; 8] =
+    ["verdict", "outcome", "state", "name", "check", "kind", "mode", "digest"];
+/// A path may begin this many bytes before a match, and its component may end as many after it.
+const PATH_BYTES_MAX: usize = 512;
+const PATH_SPACES_MAX: usize = 4;
 
 const ESCAPES: [fn(&str) -> String; 9] = [
     |text| text.replace('\\', r"\\").replace('\'', r"\'"),
@@ -175,13 +167,21 @@ impl Mask {
 fn foreign_strings(text: &str) -> Vec<Range<usize>> {
     static STRING: LazyLock<Regex> =
         LazyLock::new(|| Regex::new(r#""(?:[^"\\]|\\.)*""#).expect("a constant pattern"));
+    let mut evidence_end = 0;
     let is_foreign = |string: &Match<'_>| {
+        if string.start() >= evidence_end && text[string.start()..].starts_with("\"evidence\": ") {
+            let mut values = serde_json::Deserializer::from_str(&text[string.end() + 1..])
+                .into_iter::<IgnoredAny>();
+            values.next();
+            evidence_end = string.end() + 1 + values.byte_offset();
+        }
+
         let is_field = text[string.end()..].starts_with(':')
             && string.as_str().bytes().all(|it| it.is_ascii_lowercase() || b"\"_".contains(&it));
         let key = text[..string.start()].strip_suffix("\": ").and_then(|it| it.rsplit('"').next());
         let is_own =
             key.is_some_and(|it| OWN_KEYS.contains(&it)) && !string.as_str().contains([' ', '=']);
-        !is_field && !is_own
+        !is_field && (!is_own || string.start() < evidence_end)
     };
     STRING.find_iter(text).filter(is_foreign).map(|it| it.start() + 1..it.end() - 1).collect()
 }
@@ -189,17 +189,26 @@ fn foreign_strings(text: &str) -> Vec<Range<usize>> {
 /// Whether a match lies in the name of a file on this host. Projects are often named like their
 /// throwaway passwords, and a masked path would be useless.
 fn is_in_path(text: &[u8], found: &Range<usize>) -> bool {
-    let is_in_word = |it: &&u8| !it.is_ascii_whitespace() && !b"\"'`<>()[]=:;,\\\x1b".contains(it);
-    let start = found.start
-        - text[..found.start].iter().rev().take(PATH_BYTES_MAX).take_while(is_in_word).count();
-    let rest = text[found.end..]
-        .iter()
-        .take(PATH_BYTES_MAX)
-        .take_while(|it| is_in_word(it) && **it != b'/');
-    let end = found.end + rest.count();
+    let is_in_name = |it: &&u8| !it.is_ascii_control() && !b"\"'`<>()[]=:;,\\".contains(it);
+    let first = found.start
+        - text[..found.start].iter().rev().take(PATH_BYTES_MAX).take_while(is_in_name).count();
+    let last = found.end
+        + text[found.end..]
+            .iter()
+            .take(PATH_BYTES_MAX)
+            .take_while(|it| is_in_name(it) && **it != b'/')
+            .count();
 
-    let has_slash = text[start..found.start].contains(&b'/') || text.get(end) == Some(&b'/');
-    has_slash && str::from_utf8(&text[start..end]).is_ok_and(|it| Path::new(it).exists())
+    let starts = (first..=found.start).rev().filter(|at| *at == first || text[at - 1] == b' ');
+    let ends =
+        (found.end..=last).filter(|at| *at == last || text[*at] == b' ').take(PATH_SPACES_MAX);
+    let mut paths =
+        starts.take(PATH_SPACES_MAX).flat_map(|start| ends.clone().map(move |end| start..end));
+    paths.any(|path| {
+        let has_slash =
+            text[path.start..found.start].contains(&b'/') || text.get(path.end) == Some(&b'/');
+        has_slash && str::from_utf8(&text[path]).is_ok_and(|it| Path::new(it).exists())
+    })
 }
 
 fn value_after_name(values: &[String], text: &[u8], mut at: usize) -> Option<Range<usize>> {

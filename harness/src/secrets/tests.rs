@@ -168,9 +168,12 @@ fn our_own_words_and_paths_are_not_masked() {
         mask_of("PASSWORD", "violation").json(json),
         json.replace("bad violation", "bad OMITTED")
     );
+    let nested =
+        |word| format!(r#"{{"evidence": [{{"name": "{word}"}}], "verdict": "violation"}}"#);
+    assert_eq!(mask_of("PASSWORD", "violation").json(&nested("violation")), nested("OMITTED"));
     assert_eq!(mask_of("PASSWORD", "123456789012").json(json), json);
 
-    let project = tempfile::Builder::new().prefix("wordpress-").tempdir().unwrap();
+    let project = tempfile::Builder::new().prefix("my wordpress-").tempdir().unwrap();
     let text = |word| format!("{}/out: login {word} at /v1/{word}", project.path().display());
     assert_eq!(mask_of("PASSWORD", "wordpress").text(&text("wordpress")), text("OMITTED"));
 }

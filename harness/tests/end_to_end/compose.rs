@@ -398,4 +398,7 @@ fn a_catalogue_declares_pythons_assertions_and_the_service_that_stops_faults_is_
     );
     let faults = std::fs::read_to_string(scene.path("out/latest/faults.jsonl")).unwrap();
     assert!(faults.contains("\"n1\"") && !faults.contains("\"n2\""), "{faults}");
+
+    script(&scene, "scripts/switch", "test -z \"$UNSET\" || $ANTITHESIS_STOP_FAULTS 0; sleep 999");
+    assert!(!run().to_string().contains("which calls"));
 }

@@ -240,7 +240,7 @@ fn an_editor_connects_through_a_private_socket_and_interrupts() {
     ask("-break-delete\n-exec-continue", "*stopped", "0x0000000000000000");
     ask("-break-insert -t served\n-exec-continue --reverse", "*stopped", "breakpoint-hit");
     ask("-exec-continue", "*stopped", "0x0000000000000000");
-    ask("-exec-continue", "*stopped", "exited-normally");
+    ask("-exec-continue", "*stopped", "0x0000000000000000");
     ask("-gdb-exit", "^exit", "");
     editor.wait().unwrap();
     assert_says(&running.finish().expect(VALID), &[IDENTICAL]);
@@ -291,6 +291,7 @@ fn gdb_sees_a_late_library_thread_locals_and_the_write_of_a_syscall_but_not_of_a
         "print own",
         "print (int) errno",
         "lwatch received",
+        "display received",
         "reverse-continue",
         "print received",
         "delete",
@@ -308,6 +309,7 @@ fn gdb_sees_a_late_library_thread_locals_and_the_write_of_a_syscall_but_not_of_a
             "Temporary breakpoint 1, ",
             "$1 = 42 $2 = 9",
             "Old value = 77 New value = 0",
+            "received = 77",
             "$3 = 77",
             "cannot be undone",
             "The kernel wrote",

@@ -103,9 +103,20 @@ fn find_programs(
     while let Some(&first) = unseen.first()
         && !foreground::is_interrupted()
     {
-        let debugged =
-            gdb::serve(replay, &window(&unseen, at), |it| prints::collect(it, statements, false))?;
-        let survey = debugged.client.map(|it| it.survey).unwrap_or_default();
+        let survey_at = |at| {
+            let debugged = gdb::serve(replay, &window(&unseen, at), |it| {
+                prints::collect(it, statements, false)
+            })?;
+            anyhow::Ok(debugged.client.map(|it| it.survey))
+        };
+        let mut survey = survey_at(at)?.unwrap_or_default();
+        if survey.loads_libraries
+            && *filter.times.start() > at
+            && let Some(later) = survey_at(*filter.times.start())?
+        {
+            survey.refusals = later.refusals;
+        }
+
         // If the cluster never served, the other nodes have not started yet.
         let own = Vec::from_iter(unseen.extract_if(.., |it| {
             survey.nodes.iter().any(|node| at == 0 || node == ids[*it].as_str())

@@ -79,7 +79,10 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let out = arguments.out.clone().unwrap_or_else(|| default_out(&path));
 
     let (system, overrides) = (arguments.system.as_deref(), arguments.overrides.get());
-    let mut target = target(&extracted(&path, &overrides)?).map_err(usage)?;
+    let extracted = extracted(&path, &overrides)?;
+    // The target's signature must be masked like those of the trials.
+    results::RunDir::open(&extracted).iter().for_each(crate::secrets::seen::add_run);
+    let mut target = target(&extracted).map_err(usage)?;
     if let Some(RecordedRun { run, manifest, .. }) = &mut target.run {
         manifest.scenario = locate(run, manifest, system, &overrides, &Terminal)?;
         target.scenario =

@@ -37,6 +37,7 @@ impl Faults {
             out.extend(self.unreached(pending.kind, when.site.as_deref()));
         }
 
+        out.extend(self.spared_switch().cloned().map(Note::SparedSwitch).map(Action::Note));
         let has_target = pending.is_scripted && !pending.targets.is_empty();
         if pending.kind.name == "partition-leader"
             && !has_target

@@ -20,7 +20,7 @@ impl Faults {
         let PendingFault { id, kind, targets, params, .. } = pending;
         let mut views = views[..views.len() - nodes.spared].to_vec();
         views.retain(|view| !nodes.iter().any(|it| it.id == view.id && it.has_completed));
-        views.retain(|view| !self.plan.exempt.contains(&view.id));
+        views.retain(|view| self.spared_switch() != Some(&view.id));
         let host = |id: &NodeId| NodeView {
             id: id.clone(),
             up: true,

@@ -16,6 +16,11 @@ impl Faults {
         self.end(now, None);
     }
 
+    /// The node that gets no faults because it stops them, once they have really been stopped.
+    pub(super) fn spared_switch(&self) -> Option<&protocol::NodeId> {
+        self.plan.switch.as_ref().filter(|_| self.quiet_until > 0)
+    }
+
     /// Like [`Faults::keep_quiet`], for as long as this is set.
     pub fn suspend(&mut self, now: Nanos, is_suspended: bool) {
         if !std::mem::replace(&mut self.is_suspended, is_suspended) && is_suspended {

@@ -256,6 +256,7 @@ impl Recorder {
                 });
             }
             Note::Breach { node, kind, what } => self.breach(time, node, kind, what),
+            Note::SparedSwitch(node) => manifest.internal.spared_switch = Some(node),
             Note::GuessedLeader => manifest.internal.guessed_leader = true,
             Note::Overloaded(intervals) => manifest.internal.host_overloaded = Some(intervals),
             Note::States(results) => manifest.internal.states = Some(results),

@@ -25,8 +25,8 @@ struct Details<'a> {
     failures: &'a [Failure],
 }
 
-/// Adds the catalogue of Python's assertions, if that SDK has shown that its output reaches the run.
-pub fn declare(manifest: &Manifest, scanned: &mut Scanned) {
+/// Adds the catalogue of each service whose Python SDK has shown that its output reaches the run.
+pub fn declare(run: &results::RunDir, manifest: &Manifest, scanned: &mut Scanned) {
     let is_version = |line: &[u8]| {
         [&b"\"antithesis_sdk\""[..], b"\"Python\""]
             .iter()
@@ -36,12 +36,19 @@ pub fn declare(manifest: &Manifest, scanned: &mut Scanned) {
         results::history::HistorySource::path(&results::compressed::find(path))
             .any_line(&crate::judge::subjects::until_interrupted(), is_version)
     };
-    if manifest.internal.catalogue.is_empty() || !scanned.files.iter().any(has_version) {
-        return;
-    }
+    let Scanned { assertions, coverage, files, .. } = scanned;
+    let is_live = |host: &protocol::NodeId| {
+        let home = if host.as_str() == CLIENT_PROGRAM {
+            run.path().to_owned()
+        } else {
+            run.node_dir(host)
+        }
+        .join(results::assertions::SDK_DIR);
+        files.iter().filter(|it| it.starts_with(&home)).any(has_version)
+    };
 
-    let Scanned { assertions, coverage, .. } = scanned;
-    for (message, declaration) in &manifest.internal.catalogue {
+    let live = manifest.internal.catalogues.iter().filter(|(host, _)| is_live(host));
+    for (message, declaration) in live.flat_map(|(_, catalogue)| catalogue) {
         assertions.known.insert(message.clone());
         match declaration {
             Declaration::Always => _ = assertions.always.entry(message.clone()).or_default(),

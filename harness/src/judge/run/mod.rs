@@ -108,7 +108,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     let tested = judge.check_history(activity, &mut found);
     let timing = judge.check_traces(activity, &mut found);
     let mut scanned = coverage::scan(run, &manifest);
-    assertions::declare(&manifest, &mut scanned);
+    assertions::declare(run, &manifest, &mut scanned);
     let attempts = states::attempts(&manifest).into_iter();
     scanned.coverage.templates.extend(attempts.map(|(name, error)| (name, error.is_none())));
     judge.list_not_covered(&tested, &scanned, &mut found.checks);
@@ -250,6 +250,13 @@ impl RunJudge<'_> {
         uncovered.extend(parts::of(self.manifest).iter().filter_map(Part::not_covered));
         uncovered.extend(self.manifest.internal.guessed_leader.then(|| GUESSED_LEADER.to_owned()));
         uncovered.extend_from_slice(&self.manifest.internal.untested_parts);
+        uncovered.extend(
+            self.manifest
+                .internal
+                .spared_switch
+                .iter()
+                .map(|it| format!("faults on {it}, which calls ANTITHESIS_STOP_FAULTS")),
+        );
         uncovered.extend(commands::not_covered(self.manifest));
         uncovered.extend(states::not_covered(self.manifest));
         uncovered.extend(actions::not_covered(self.manifest));

@@ -99,7 +99,7 @@ impl Signature {
     }
 
     /// Reads the signature of a stored finding, which is already normalised.
-    pub(super) fn stored(text: &str) -> Signature {
+    pub(crate) fn stored(text: &str) -> Signature {
         let (check, cause) = text.split_once(": ").unwrap_or((text, ""));
         Signature::new(check, cause)
     }
@@ -244,7 +244,7 @@ impl Signature {
     }
 
     /// Its masked form, if it has a secret. As a pattern, that matches the exact one.
-    pub(super) fn without_secrets(&self) -> Option<Signature> {
+    pub(crate) fn without_secrets(&self) -> Option<Signature> {
         let masked =
             self.is_message().then(|| seen::masked(&self.cause)).filter(|it| *it != self.cause)?;
         Some(Signature::new(&self.check, text::of(&masked)))

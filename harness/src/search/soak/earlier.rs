@@ -4,10 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use serde::Deserialize;
+use serde_json::Value as Json;
 
 use super::compat::OldSummary;
 use super::merge;
 use super::plan::{NOT_COMPARED, Plan};
+use crate::judge::signature::Signature;
+use crate::secrets::seen;
 use crate::triage::memory::Memory;
 
 const SOAKS_MAX: usize = 30;
@@ -42,7 +45,13 @@ pub fn read(folders: &[PathBuf], plan: &Plan, caveats: &mut Vec<String>) -> Opti
             continue;
         }
 
-        let text = std::fs::read(folder.join("summary.json")).unwrap_or_default();
+        then.cells.iter().for_each(|it| seen::add(&it.scenario, None, None));
+        let mut text = std::fs::read(folder.join("summary.json")).unwrap_or_default();
+        if !seen::mask().is_empty()
+            && let Ok(summary) = serde_json::from_slice(&text)
+        {
+            text = with_masked_signatures(summary).to_string().into_bytes();
+        }
         if let Ok(Summary { memory: Some(memory) }) = serde_json::from_slice(&text) {
             all.absorb(memory);
         } else if let Ok(summary) = serde_json::from_slice::<OldSummary>(&text) {
@@ -70,6 +79,22 @@ pub fn read(folders: &[PathBuf], plan: &Plan, caveats: &mut Vec<String>) -> Opti
         caveats.push(format!("{NOT_COMPARED} {}", changed.join(", ")));
     }
     (!all.soaks.is_empty()).then_some(all)
+}
+
+/// Earlier versions stored signatures with their secrets. Aliases keep them, for known failures.
+fn with_masked_signatures(value: Json) -> Json {
+    let masked =
+        |text: String| Signature::stored(&text).without_secrets().map_or(text, String::from);
+    let field = |(key, value): (String, Json)| match &*key {
+        "by_log" | "further_aliases" => (key, value),
+        _ => (masked(key), with_masked_signatures(value)),
+    };
+    match value {
+        Json::String(text) => masked(text).into(),
+        Json::Array(items) => items.into_iter().map(with_masked_signatures).collect(),
+        Json::Object(fields) => fields.into_iter().map(field).collect(),
+        other => other,
+    }
 }
 
 /// The settings that keep a soak from being compared with an earlier one.

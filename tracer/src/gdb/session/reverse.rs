@@ -17,6 +17,8 @@ use crate::gdb::target::Points;
 use crate::scheduler::thread::Thread;
 use crate::time::{Nanos, SECOND};
 
+/// The inferior then exits, so that a script which continues in a loop ends.
+const END_STOPS_MAX: usize = 20;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -100,19 +102,25 @@ impl Session {
             return self.go_to(hit);
         }
 
-        self.say("The replay has ended, and its processes are gone. reverse-continue goes back.");
-        let Some(connection) = &mut self.connection else { return };
-        self.target.inferior.end(self.replay.now);
-        let tid = self.target.inferior.tasks.first().map(|it| it.id);
-        if connection
-            .serve(&mut self.target, Reason::ReplayLog { tid, pos: ReplayLogPosition::End })
-            .is_none()
-        {
-            self.disconnect();
-        } else if self.target.resume.is_reverse {
-            (self.replay.here, self.replay.has_moved) =
-                (Position::start_of(self.replay.last_tick + 1), false);
-            self.go_back(Cause::NoHistory);
+        for _ in 0..END_STOPS_MAX {
+            self.say(
+                "The replay has ended, and its processes are gone. reverse-continue goes back.",
+            );
+            let Some(connection) = &mut self.connection else { return };
+            self.target.inferior.end(self.replay.now);
+            let tid = self.target.inferior.tasks.first().map(|it| it.id);
+            if connection
+                .serve(&mut self.target, Reason::ReplayLog { tid, pos: ReplayLogPosition::End })
+                .is_none()
+            {
+                return self.disconnect();
+            }
+
+            if self.target.resume.is_reverse {
+                (self.replay.here, self.replay.has_moved) =
+                    (Position::start_of(self.replay.last_tick + 1), false);
+                return self.go_back(Cause::NoHistory);
+            }
         }
     }
 
