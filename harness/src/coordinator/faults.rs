@@ -70,7 +70,7 @@ pub struct Faults {
     clients: Vec<NodeId>,
     active: BTreeMap<FaultId, ActiveFault>,
     /// The end of the quiet period that tests have asked for.
-    quiet_until: Nanos,
+    quiet_until: Option<Nanos>,
     /// Whether a difference of states is being confirmed.
     is_suspended: bool,
     /// The fault phase is over.
@@ -173,7 +173,7 @@ impl Faults {
             source,
             clients: (0..clients.count).map(client_name).collect(),
             active: BTreeMap::new(),
-            quiet_until: 0,
+            quiet_until: None,
             is_suspended: false,
             is_closed: false,
             healed: VecDeque::new(),

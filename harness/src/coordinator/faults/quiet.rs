@@ -12,13 +12,13 @@ use crate::coordinator::pending_fault::PendingFault;
 impl Faults {
     /// Ends the active faults, and injects no others during this period.
     pub fn keep_quiet(&mut self, now: Nanos, period: Duration) {
-        self.quiet_until = self.quiet_until.max(now.saturating_add(nanos(period)));
+        self.quiet_until = self.quiet_until.max(Some(now.saturating_add(nanos(period))));
         self.end(now, None);
     }
 
     /// The node that gets no faults because it stops them, once they have really been stopped.
     pub(super) fn spared_switch(&self) -> Option<&protocol::NodeId> {
-        self.plan.switch.as_ref().filter(|_| self.quiet_until > 0)
+        self.plan.switch.as_ref().filter(|_| self.quiet_until.is_some())
     }
 
     /// Like [`Faults::keep_quiet`], for as long as this is set.
@@ -41,7 +41,7 @@ impl Faults {
         now: Nanos,
         nodes: &Nodes,
     ) -> Option<&'static str> {
-        if now < self.quiet_until {
+        if self.quiet_until.is_some_and(|end| now < end) {
             return Some("a test called ANTITHESIS_STOP_FAULTS");
         }
         if self.is_suspended {
