@@ -113,6 +113,8 @@ pub struct FaultPlan {
     pub test_hosts: Vec<NodeId>,
     /// The node whose script stops faults. It is cleared if the tests talk to that node.
     pub switch: Option<NodeId>,
+    /// Whether a scripted link fault may miss its targets, as in earlier versions.
+    pub has_loose_targets: bool,
     /// How membership changes affect processes.
     pub membership: Option<Membership>,
     pub actions: BTreeMap<String, ActionPlan>,

@@ -53,6 +53,8 @@ pub struct Quirks {
     pub no_elections: bool,
     /// Faults also hit a service that only stops them.
     pub faulted_switches: bool,
+    /// A scripted link fault without `links` prefers its first target, and ignores the others.
+    pub loose_targets: bool,
 }
 
 impl Manifest {
@@ -80,6 +82,7 @@ impl Manifest {
             even_yields: is_lockstep && !self.internal.staggers_yields,
             no_elections: !self.internal.follows_elections,
             faulted_switches: !self.internal.follows_elections,
+            loose_targets: !self.internal.follows_elections,
         }
     }
 

@@ -14,6 +14,8 @@ pub struct Context<'a> {
     pub nodes: &'a [NodeView],
     /// The targets that a script fixes.
     pub targets: &'a [NodeId],
+    /// Whether drawn links must affect all of them. Otherwise the first is only preferred.
+    pub needs_all_targets: bool,
     /// The parameters that a script fixes.
     pub params: &'a Map<String, Json>,
     /// The fault's duration; `None`: until the final heal.

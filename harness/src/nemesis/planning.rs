@@ -14,6 +14,9 @@ use super::{
 /// Parameters that only describe the `links` of a fault.
 const LINK_DESCRIPTIONS: [&str; 6] = ["sides", "bridge", "blocked", "ring", "zones", "spared"];
 
+/// Enough to find any four of nine nodes, except once in 10^13 faults.
+const DRAWS_MAX: usize = 4_000;
+
 impl FaultKind {
     /// Whether it also affects the links of an Antithesis project's test services.
     pub fn reaches_test_hosts(&self) -> bool {
@@ -33,9 +36,31 @@ impl FaultKind {
         }
         let plan = match plan_from_params(self, targets, params).map_err(Skip)? {
             Some(scripted) => restrict_to_live(scripted, nodes)?,
-            None => self.apply_script(self.draw(view, context, draw)?, context)?,
+            None => self.apply_script(self.draw_for_targets(view, context, draw)?, context)?,
         };
         (self.hooks.admit)(plan, view, context)
+    }
+
+    /// Links depend on the drawn targets, so a script cannot replace those afterwards.
+    fn draw_for_targets(
+        &self,
+        view: &View<'_>,
+        context: &Context<'_>,
+        draw: &mut Draw,
+    ) -> Result<Plan, Skip> {
+        let is_any_fine = !context.needs_all_targets || context.params.contains_key("links");
+        for _ in 0..DRAWS_MAX {
+            let plan = self.draw(view, context, draw)?;
+            // Without targets, a link fault affects every node.
+            let is_aimed = matches!(plan.action, FaultAction::Links(_)) && !plan.targets.is_empty();
+            if is_any_fine
+                || !is_aimed
+                || context.targets.iter().all(|it| plan.targets.contains(it))
+            {
+                return Ok(plan);
+            }
+        }
+        Err(Skip("this kind cannot have these `targets` now; give `params.links`".into()))
     }
 
     fn draw(&self, view: &View<'_>, context: &Context<'_>, draw: &mut Draw) -> Result<Plan, Skip> {

@@ -87,6 +87,7 @@ impl Prepared {
             clock_errors_max: clock_errors_max(scenario, system),
             test_hosts: test_hosts.unwrap_or_default(),
             switch: self.fault_switch(),
+            has_loose_targets: self.quirks.loose_targets,
             membership: system.membership.clone(),
             actions: system
                 .described_actions()

@@ -103,6 +103,7 @@ impl Prepared {
             even_yields,
             no_elections,
             faulted_switches,
+            loose_targets,
             ..
         } = recorded.quirks();
         self.quirks = Quirks {
@@ -114,6 +115,7 @@ impl Prepared {
             even_yields,
             no_elections,
             faulted_switches,
+            loose_targets,
             ..self.quirks
         };
         if self.built.system.client.is_some() {

@@ -10,10 +10,15 @@ use crate::coordinator::event::Action;
 use crate::coordinator::nodes::Nodes;
 
 fn injected(targets: &[&str], params: &Json) -> FaultEvent {
-    let script =
-        json!({ "kind": "partition-one", "at": "0s", "targets": targets, "params": params });
+    first_event(
+        &["n1", "n2", "n3"],
+        json!({ "kind": "partition-one", "at": "0s", "targets": targets, "params": params }),
+    )
+}
+
+fn first_event(ids: &[&str], script: Json) -> FaultEvent {
     let mut faults = scripted(&[script], &Timing::default());
-    let ids = ["n1", "n2", "n3"].map(NodeId::new);
+    let ids = Vec::from_iter(ids.iter().copied().map(NodeId::new));
     let (mut nodes, mut out) = (Nodes::new(&ids), Vec::new());
     nodes.start_missing(&mut Vec::new());
     for id in &ids {
@@ -48,4 +53,17 @@ fn scripted_links_get_their_own_targets_and_no_drawn_sides() {
 fn drawn_links_keep_their_own_sides() {
     let event = injected(&["n2"], &json!({ "sides": [["n1"], ["n2", "n3"]] }));
     assert_eq!(event.params["sides"], json!([["n2"], ["n1", "n3"]]));
+}
+
+#[test]
+fn a_partition_isolates_all_its_targets_or_is_skipped() {
+    let ids = ["n1", "n2", "n3", "n4", "n5"];
+    for targets in ids.windows(2) {
+        let event =
+            |kind| first_event(&ids, json!({ "kind": kind, "at": "0s", "targets": targets }));
+        for kind in ["partition-minority", "partition-halves"] {
+            assert_eq!(event(kind).params["sides"][0], json!(targets), "{kind}");
+        }
+        assert_eq!(event("partition-one").op, results::FaultOp::Skip);
+    }
 }
