@@ -23,16 +23,6 @@ jobs:
       - run: rustup default stable
       - name: Allow user namespaces, which Ubuntu 24.04 restricts
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - name: Install the products that whitewater does not build
-        if: matrix.part == 'adapters'
-        run: |
-          sudo apt-get update
-          sudo apt-get install -y rabbitmq-server go-dqlite postgresql redis-server
-          sudo systemctl stop rabbitmq-server postgresql redis-server
-          "$CONDA/bin/conda" create -y -p "$RUNNER_TEMP/mongodb" --override-channels -c conda-forge mongodb
-          sudo ln -s "$RUNNER_TEMP/mongodb" /opt/mongodb
-          "$CONDA/bin/conda" create -y -p "$RUNNER_TEMP/vault" --override-channels -c conda-forge vault=1.21.4
-          sudo ln -s "$RUNNER_TEMP/vault" /opt/vault
       - run: .ci/products ${{ matrix.part }}
       # upload-artifact rejects file names with a colon, and dqlite names a directory IP:PORT.
       - if: failure()
