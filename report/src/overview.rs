@@ -223,7 +223,12 @@ impl Builder {
         }
     }
 
-    fn begin(&mut self, event: Event, time: u64, position: u64) {
+    fn begin(&mut self, mut event: Event, time: u64, position: u64) {
+        // A final read names the node that must serve it, which is no value of its key.
+        if event.key.is_some() && matches!(event.value, Value::Text(_)) && &*event.f == "read" {
+            event.value = Value::Null;
+        }
+
         let row = self.rows.of(event.process);
         let number = self.seen;
         self.seen += 1;

@@ -379,6 +379,15 @@ fn further_keys(page: &mut Page, verdict: &RunVerdict) {
 
 /// Writes what the violated checks did not examine.
 fn unexamined(page: &mut Page, verdict: &RunVerdict) {
+    if let Some(check) = verdict
+        .checks
+        .iter()
+        .find(|it| it.name == "observers" && it.verdict == CheckVerdict::Unknown)
+    {
+        page.paragraph(0, &format!("The observers missed events: {}.", check.reason));
+        page.gap();
+    }
+
     for check in verdict.checks.iter().filter(|it| !it.is_implied()) {
         if let Some(rest) = Examined::of(check).and_then(|it| it.rest()) {
             page.paragraph(0, &format!("Not examined by {}: {rest}.", check.name));

@@ -1,5 +1,6 @@
 //! Drives one run on its backend, from the first process to the last record.
 
+use std::io::Read as _;
 use std::time::{Duration, Instant};
 
 use results::manifest::RunOutcome;
@@ -18,6 +19,9 @@ use crate::host::machine;
 use crate::manifest::Manifest;
 use crate::net::Subnet;
 use crate::system::Backend;
+
+/// A usage text begins within this many bytes of a log.
+const USAGE_BYTES: u64 = 2_048;
 
 /// Multiples of `time_limit` that a traced run adds to the default `wall_limit`.
 const TRACED_SLOWDOWN: u32 = 15;
@@ -74,7 +78,7 @@ impl Prepared {
         }
 
         if let Ending::NeverServed(why) = &mut ending {
-            *why = start_error(why, &recorder);
+            *why = start_error(why, &recorder, run_dir);
         }
         recorder
             .update(|manifest| {
@@ -178,7 +182,7 @@ impl Prepared {
 }
 
 /// Adds to the reason why a cluster never served what a user needs to find the cause.
-fn start_error(why: &str, recorder: &Recorder) -> String {
+fn start_error(why: &str, recorder: &Recorder, run_dir: &RunDir) -> String {
     let manifest = recorder.manifest();
     // The lines after the first quote a log.
     let (first, quoted) = why.split_at(why.find('\n').unwrap_or(why.len()));
@@ -190,11 +194,18 @@ fn start_error(why: &str, recorder: &Recorder) -> String {
             let all = Vec::from_iter(unready.listeners.iter().map(ToString::to_string)).join(", ");
             error += &manifest.name_services(&format!("; {node} listens on {all}"), &[]);
         }
-        if unready.listeners.iter().any(|it| it.ip().is_loopback()) {
+        let is_reachable =
+            |port| unready.listeners.iter().any(|it| it.port() == port && !it.ip().is_loopback());
+        if !unready.listeners.iter().all(|it| is_reachable(it.port())) {
             error += ", and other hosts cannot reach loopback: bind to {ip} or 0.0.0.0";
         }
         error += &format!("; {}", end_of_log(&recorder.last_output(node)));
     }
+    let refusal = manifest.nodes.iter().find_map(|it| usage_error(&run_dir.node_log(it)));
+    if let Some(line) = refusal.filter(|it| !error.contains(it)) {
+        error += &format!("\nits log begins with:\n  {line}");
+    }
+
     let notes = manifest.internal.commands.iter().flat_map(|it| &it.notes);
     for caveat in manifest.caveats.iter().chain(notes) {
         error += &format!("\ncaveat: {}", manifest.name_services(caveat, &[]));
@@ -203,6 +214,18 @@ fn start_error(why: &str, recorder: &Recorder) -> String {
         error += "\nif the server needs io_uring, run it in real time: --mode tcp";
     }
     error
+}
+
+/// The first line of a log that goes on with a usage text, whose end would hide the wrong flag.
+fn usage_error(log: &std::path::Path) -> Option<String> {
+    let mut start = Vec::new();
+    std::fs::File::open(log).ok()?.take(USAGE_BYTES).read_to_end(&mut start).ok()?;
+    let start = String::from_utf8_lossy(&start);
+    start
+        .lines()
+        .find(|it| !it.trim().is_empty())
+        .filter(|_| start.to_lowercase().contains("usage"))
+        .map(str::to_owned)
 }
 
 /// Describes the error, and records whether the client program is at fault.

@@ -6,6 +6,7 @@
 
 mod action;
 mod addresses;
+mod advice;
 pub mod api;
 mod backend;
 mod binary;
@@ -406,7 +407,8 @@ impl System {
         }
         if !path.exists() && !name_or_path.contains('/') && !name_or_path.ends_with(".toml") {
             let source = "`whitewater list systems`, or give the path of a system file";
-            let hint = spelling::hint(name_or_path, built_in_names(), source);
+            let hint = advice::file_named(name_or_path)
+                .unwrap_or_else(|| spelling::hint(name_or_path, built_in_names(), source));
             return Err(SystemError::Unknown { name: name_or_path.to_owned(), hint });
         }
         let unreadable = |source| SystemError::Unreadable { path: path.to_owned(), source };
@@ -446,7 +448,9 @@ impl System {
         origin: &str,
         sources: &dyn Fn() -> Vec<(String, String)>,
     ) -> Result<System, SystemError> {
-        let mut system: System = parse_toml(text, origin).map_err(SystemError::Malformed)?;
+        let mut system: System = parse_toml(text, origin)
+            .map_err(advice::with_remedy)
+            .map_err(SystemError::Malformed)?;
         system.adopt_api().map_err(|it| SystemError::Malformed(it.located(&sources())))?;
         if system.command.is_empty() && system.roles.is_empty() && system.image.is_none() {
             return Err(SystemError::Malformed(format!(

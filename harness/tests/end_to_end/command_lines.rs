@@ -63,6 +63,8 @@ fn writes_that_a_restart_loses_are_found() {
         .expect(VIOLATION)
         .json();
     assert_eq!(signatures(&verdict), r#"["durability: lost-write"]"#);
+    let lead_up = verdict["stats"]["lead_up"].to_string();
+    assert!(lead_up.contains("invokes write") && lead_up.contains("killed"), "{lead_up}");
 }
 
 #[test]

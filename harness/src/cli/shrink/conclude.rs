@@ -142,6 +142,9 @@ fn describe(page: &mut Page, shrunk: &Shrunk, size: &str, how_often: &str) {
         page.line(format!("{:TEXT_AT$}  whitewater shrink {} --budget 10m", "", quoted(&path)));
     }
 
+    if *runs == 0 && !is_minimal {
+        return;
+    }
     let kept = match scenario.mark {
         Some(Mark::MustStayFixed) => "Keep it as a regression test, which must never fail again:",
         Some(_) => {

@@ -7,6 +7,7 @@ use results::timeline::{Op, Step, Subject, describe_fault, own_steps};
 use results::{FaultEvent, FaultOp, RunDir, RunVerdict};
 
 use super::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
+use crate::judge::DURABILITY;
 use crate::judge::causes::{BEFORE_EXIT, causes, findings};
 use crate::judge::compat::reason_contains;
 use crate::judge::signature::Signature;
@@ -23,6 +24,7 @@ const LISTED_MAX: usize = 8;
 /// The commands of the workload `api` that it names: the longest burst without faults.
 const COMMANDS_MAX: usize = 20;
 const OWN_STEPS_PER_KIND: usize = 2;
+const FAULTS_AFTER_WRITE: usize = 3;
 
 pub fn explain(run: &RunDir, manifest: &Manifest, faults: &[FaultEvent], verdict: &mut RunVerdict) {
     let causes = causes(verdict);
@@ -38,6 +40,9 @@ pub fn explain(run: &RunDir, manifest: &Manifest, faults: &[FaultEvent], verdict
         steps.extend(last_commands(run, subject.time));
     }
     steps.extend(last_restarts(run, manifest, subject.onset));
+    if first.check.name == DURABILITY {
+        steps.extend(faults_after_write(&subject, faults));
+    }
     if manifest.observed {
         let own = own_steps(run, subject.onset, OWN_STEPS_PER_KIND).into_iter();
         steps.extend(own.filter(|it| Some(it.time) > manifest.times.ready));
@@ -78,6 +83,17 @@ fn last_restarts(run: &RunDir, manifest: &Manifest, until: u64) -> Vec<Step> {
         Some(Step { time, at: node.to_string(), text: format!("{node} restarts") })
     };
     manifest.nodes.iter().filter_map(restart).collect()
+}
+
+/// A missing write and the first faults after its invocation. Final reads reveal the loss much later.
+fn faults_after_write(subject: &Subject, faults: &[FaultEvent]) -> Vec<Step> {
+    let Some(write) = subject.cited.iter().find(|it| !it.is_read()) else { return Vec::new() };
+    let step = |time, text| Step { time, at: String::new(), text };
+
+    let later = faults.iter().filter(|it| it.op == FaultOp::Inject && it.time >= write.time());
+    let mut steps = vec![step(write.time(), format!("a client invokes {:.300}", write.request()))];
+    steps.extend(later.take(FAULTS_AFTER_WRITE).map(|it| step(it.time, describe_fault(it))));
+    steps
 }
 
 /// The end of the last burst before a time.

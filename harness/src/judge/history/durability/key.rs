@@ -17,6 +17,8 @@ pub struct Key {
     pub reads: BTreeMap<Option<String>, Access>,
     /// The first read of `write-verify` that returned a number which no client had tried to write.
     pub unwritten: Option<Access>,
+    /// By node: the line since which all final reads of `write-verify` have lacked the key.
+    pub missing_since: BTreeMap<String, u64>,
 }
 
 pub enum Anomaly<'a> {

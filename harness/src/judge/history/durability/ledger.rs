@@ -103,6 +103,12 @@ impl Ledger {
             return;
         }
 
+        if key.written.contains(&event.value) {
+            key.missing_since.remove(node);
+        } else {
+            key.missing_since.entry(node.to_owned()).or_insert(operation.lines[1]);
+        }
+
         let Repetitions { counts, first_read_ns, rejected_ns } = &mut self.repetitions;
         first_read_ns.get_or_insert(operation.invoked_ns);
         if let Some(previous) =

@@ -91,7 +91,11 @@ pub fn judge(
     let checks = if let Some(check) = stopped {
         vec![check]
     } else if ledger.written().next().is_none() {
-        vec![Check::new(DURABILITY, CheckVerdict::Unknown, "no write was acknowledged")]
+        let advice = "Read the writes' errors in the history. If a command line exits with 0 but its outcome is unknown, its output varies: give `write.ok` a pattern for success.";
+        vec![
+            Check::new(DURABILITY, CheckVerdict::Unknown, "no write was acknowledged")
+                .with_advice(advice),
+        ]
     } else {
         let check = verdict::of(&ledger, deadline.unwrap_or_else(|| ledger.evident_deadline()));
         [check].into_iter().chain(Check::not_covered(&ledger.not_covered())).collect()

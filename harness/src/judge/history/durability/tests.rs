@@ -173,3 +173,10 @@ fn a_value_that_nobody_wrote_counts_even_if_it_disappears() {
     assert_eq!(outcome(&zero[0]), "Valid");
     assert!(zero[1].reason.contains("reads of 0"), "{zero:?}");
 }
+
+#[test]
+fn the_first_symptom_is_the_read_since_which_a_node_lacks_the_key() {
+    let reads = "21 n1 null; 22 n2 null; 23 n1 1; 40 n2 null";
+    let checks = judged(Workload::WriteVerify, &[("x".into(), reads)]);
+    assert_eq!(Findings::of(&checks[0]).unwrap().all[0].onset_line, Some(10));
+}

@@ -135,6 +135,7 @@ fn finding(name: &Value, key: &Key, anomaly: &Anomaly<'_>, totals: &Totals) -> F
 
     let mut finding = Finding::of_anomaly(DURABILITY, reason, evidence).with_headline(&headline);
     finding.nodes.extend(key.reads.keys().flatten().map(NodeId::new));
+    finding.onset_line = key.missing_since.values().min().copied();
     finding
 }
 
