@@ -48,19 +48,42 @@ impl FaultKind {
         context: &Context<'_>,
         draw: &mut Draw,
     ) -> Result<Plan, Skip> {
-        let is_any_fine = !context.needs_all_targets || context.params.contains_key("links");
-        for _ in 0..DRAWS_MAX {
-            let plan = self.draw(view, context, draw)?;
-            // Without targets, a link fault affects every node.
-            let is_aimed = matches!(plan.action, FaultAction::Links(_)) && !plan.targets.is_empty();
-            if is_any_fine
-                || !is_aimed
-                || context.targets.iter().all(|it| plan.targets.contains(it))
-            {
-                return Ok(plan);
-            }
+        let mut plan = self.draw(view, context, draw)?;
+        let has_drawn_links = matches!(plan.action, FaultAction::Links(_))
+            && plan.params.contains_key("links")
+            && !context.params.contains_key("links");
+        if !context.needs_all_targets || !has_drawn_links || affects(&plan, context.targets) {
+            return Ok(plan);
         }
-        Err(Skip("this kind cannot have these `targets` now; give `params.links`".into()))
+
+        let mut draw_with = |targets: &[NodeId]| {
+            let trigger_node = view.nodes.iter().position(|it| it.id == targets[0]);
+            let view = View { trigger_node, leader: None, ..*view };
+            (0..DRAWS_MAX)
+                .map_while(|_| self.draw(&view, context, draw).ok())
+                .find(|it| affects(it, targets))
+        };
+        if let Some(whole) = draw_with(context.targets) {
+            return Ok(whole);
+        }
+
+        // The kind takes fewer nodes, so each target gets its own links. One that is down may have none.
+        let (mut links, mut targets) = (Vec::new(), Vec::new());
+        for target in context.targets {
+            let Some(part) = draw_with(std::slice::from_ref(target)) else { continue };
+            links.extend(part.params["links"].as_array().into_iter().flatten().cloned());
+            targets.push(target.clone());
+        }
+        if targets.is_empty() {
+            return Err(Skip("it cannot affect its targets now".into()));
+        }
+
+        links.sort_by_cached_key(Json::to_string);
+        links.dedup();
+        plan.params.retain(|key, _| !LINK_DESCRIPTIONS.contains(&key.as_str()));
+        plan.params.insert("links".into(), links.into());
+        // `apply_script` derives the action from these.
+        Ok(Plan { targets, ..plan })
     }
 
     fn draw(&self, view: &View<'_>, context: &Context<'_>, draw: &mut Draw) -> Result<Plan, Skip> {
@@ -105,6 +128,16 @@ impl FaultKind {
             nodes,
         )
     }
+}
+
+/// Whether a link fault is aimed at these nodes. One without targets affects every node.
+fn affects(plan: &Plan, nodes: &[NodeId]) -> bool {
+    let other_side =
+        plan.params.get("sides").filter(|_| nodes.len() > 1).and_then(|it| it[1].as_array());
+    let are_other_side = other_side.is_some_and(|side| {
+        side.len() == nodes.len() && nodes.iter().all(|it| side.contains(&it.as_str().into()))
+    });
+    plan.targets.is_empty() || are_other_side || nodes.iter().all(|it| plan.targets.contains(it))
 }
 
 /// The targets of scripted links: the nodes that are an endpoint of every link. If there is no such

@@ -56,7 +56,7 @@ fn drawn_links_keep_their_own_sides() {
 }
 
 #[test]
-fn a_partition_isolates_all_its_targets_or_is_skipped() {
+fn a_partition_isolates_all_its_targets() {
     let ids = ["n1", "n2", "n3", "n4", "n5"];
     for targets in ids.windows(2) {
         let event =
@@ -64,6 +64,9 @@ fn a_partition_isolates_all_its_targets_or_is_skipped() {
         for kind in ["partition-minority", "partition-halves"] {
             assert_eq!(event(kind).params["sides"][0], json!(targets), "{kind}");
         }
-        assert_eq!(event("partition-one").op, results::FaultOp::Skip);
+        assert_eq!(event("partition-one").params["links"].as_array().unwrap().len(), 2 * (4 + 3));
     }
+
+    let larger = json!({ "kind": "partition-halves", "at": "0s", "targets": ids[2..] });
+    assert_eq!(first_event(&ids, larger).params["sides"][1], json!(ids[2..]));
 }
