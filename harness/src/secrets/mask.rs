@@ -207,7 +207,8 @@ fn is_in_path(text: &[u8], found: &Range<usize>) -> bool {
     paths.any(|path| {
         let has_slash =
             text[path.start..found.start].contains(&b'/') || text.get(path.end) == Some(&b'/');
-        has_slash && str::from_utf8(&text[path]).is_ok_and(|it| Path::new(it).exists())
+        let is_more_than_secret = has_slash || path.len() > found.len();
+        is_more_than_secret && str::from_utf8(&text[path]).is_ok_and(|it| Path::new(it).exists())
     })
 }
 

@@ -56,6 +56,8 @@ pub struct Scanner {
     defined: BTreeMap<String, Vec<String>>,
     /// The names of the environment files and secrets of the Compose files so far.
     private_files: BTreeSet<String>,
+    /// The names of their services, which every page shows anyway.
+    services: BTreeSet<String>,
     /// The values that were found, by name.
     found: BTreeMap<String, BTreeSet<String>>,
 }
@@ -72,7 +74,8 @@ impl Scanner {
             .retain(|name, all| all.len() <= AMBIGUOUS_VALUES_MAX || !rules::is_ambiguous(name));
 
         let secret = |name: &String, value: &String| {
-            let needs_name = rules::needs_name(name, value, system);
+            let needs_name =
+                rules::needs_name(name, value, system) || self.services.contains(value);
             Secret { name: name.clone(), value: value.clone(), needs_name }
         };
         self.found.iter().flat_map(|(name, all)| all.iter().map(|it| secret(name, it))).collect()
@@ -112,6 +115,8 @@ impl Scanner {
             && let Ok((tree, _)) = parse_yaml(text)
         {
             self.private_files.extend(private_files(&tree));
+            self.services
+                .extend(tree["services"].as_object().into_iter().flat_map(|it| it.keys().cloned()));
             return self.tree("", &tree);
         }
 

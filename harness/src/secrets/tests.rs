@@ -189,3 +189,18 @@ fn a_compose_service_has_the_secrets_of_its_translation() {
     scenario.system = file.display().to_string();
     assert_eq!(Secrets::of(&scenario, None, None).mask().text("login plum$tree"), "login OMITTED");
 }
+
+#[test]
+fn the_names_of_services_and_of_files_in_this_directory_are_not_masked() {
+    let compose = "services: { wordpress: { environment: { DB_PASSWORD: wordpress } } }";
+    let mask = found_in("compose.yml", compose, Syntax::Settings).mask();
+    assert_eq!(
+        mask.text("node wordpress, DB_PASSWORD=wordpress"),
+        "node wordpress, DB_PASSWORD=OMITTED"
+    );
+
+    assert_eq!(
+        mask_of("PASSWORD", "Cargo.to").text("Cargo.to in Cargo.toml"),
+        "OMITTED in Cargo.toml"
+    );
+}

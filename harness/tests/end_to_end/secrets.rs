@@ -73,6 +73,17 @@ fn no_page_shows_a_secret_and_files_for_replays_say_that_they_do() {
         assert!(!words.contains(MARK), "{command}: {words}");
     }
 
+    // Earlier versions stored the exact signature.
+    shell(
+        &scene,
+        "cp -rL soaks/latest old; sed -i 's/login with [^\"]*/login with option-hush/g' old/runs.jsonl",
+    );
+    let known = shell(
+        &scene,
+        "whitewater soak merge old --out renewed >/dev/null || true; cat renewed/known.toml",
+    );
+    assert!(known.contains("login with *") && !known.contains(MARK), "{known}");
+
     // A masked signature is still the change's own, and a merge needs no source of the secret.
     let compared = shell(
         &scene,

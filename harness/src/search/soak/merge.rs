@@ -12,6 +12,7 @@ use super::log::{Line, Record, read};
 use super::plan::{Plan, Shard};
 use super::reports::Reported;
 use super::tally::Tally;
+use crate::secrets::seen;
 use crate::triage::known::Known;
 
 /// The maximum directory depth of the search for soaks.
@@ -146,6 +147,12 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
 
     let mut tally = add_up(&plan, &folders, worst, tally)?;
     code_coverage::load(&mut tally, plans.iter().map(|(folder, own)| (*folder, own)));
+
+    // Earlier versions stored signatures with their secrets, which `known.toml` must not repeat.
+    (0..plan.cells.len()).for_each(|at| seen::add(&plan.scenario(at), None, None));
+    let kept = tally.groups.values().filter_map(|it| it.kept.as_ref());
+    kept.flat_map(|it| results::RunDir::open(&it.folder)).for_each(|it| seen::add_run(&it));
+
     let made = tally.counts.runs;
     if let Some(runs) = plan.runs.filter(|runs| *runs > made) {
         missing.push(format!("{} of {runs} runs are missing", runs - made));

@@ -35,7 +35,7 @@ pub fn write_scenarios(folder: &Path, plan: &Plan) -> Result<(), Error> {
 
 /// Adds to a summary what depends on the files in its folder.
 pub fn located(summary: Summary, folder: &Path) -> Summary {
-    // A merge has made none of its runs itself.
+    // A resumed soak has not made all its runs itself.
     let kept = summary.groups.iter().filter_map(|it| it.kept.as_ref());
     kept.flat_map(|it| RunDir::open(&folder.join(it))).for_each(|it| seen::add_run(&it));
 
