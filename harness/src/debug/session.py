@@ -49,9 +49,17 @@ def go_error(value: gdb.Value) -> str:
     return f"{name} {held.format_string(max_depth=2)}"
 
 
+def is_named_go_string(kind: gdb.Type) -> bool:
+    """Go's printers miss a type such as `type Path string`, so gdb would read on to the next NUL."""
+    is_named = kind.code == gdb.TYPE_CODE_STRUCT and kind.name != "string"
+    return is_named and [it.name for it in kind.fields()] == ["str", "len"] and is_go()
+
+
 def find_go_printer(value: gdb.Value) -> Text | None:
     name = value.type.strip_typedefs().name or ""
     try:
+        if is_named_go_string(value.type.strip_typedefs()):
+            return Text(go_bytes(value))
         if name.startswith("[]") or name == "string":
             # Go's printers show nothing if a field is unavailable.
             data, length = (value[it] for it in value.type.fields()[:2])
@@ -260,6 +268,9 @@ class LocationWatch(gdb.Command):
             pointer = {1: "char *", 2: "short *", 4: "int *", 8: "long *"}.get(size, array)
             gdb.execute(f"with language c -- watch *({pointer}) {int(value.address):#x}")
         except gdb.error as error:
+            if any(text in str(error) for text in ("has unknown type", "Cannot access memory")):
+                hint = "If the replay has ended, its memory is gone: go back to a breakpoint first."
+                raise gdb.GdbError(f"{error}\n{hint}") from None
             raise gdb.GdbError(error) from None
 
 

@@ -285,6 +285,8 @@ impl Launcher {
 
         let (address, command) = (config.client_addr.clone(), argv.clone());
         let init = spec.init.iter().map(|it| places.fill_all(it)).collect::<Result<_, _>>()?;
+        let supervised = self.supervision(&spec, Vec::new(), &places, |argv| argv)?.processes;
+        let processes = supervised.into_iter().skip(1).map(command_line).collect();
         let has_empty_data = data.read_dir().is_ok_and(|mut it| it.next().is_none());
         Start {
             v: Default::default(),
@@ -294,6 +296,7 @@ impl Launcher {
             has_empty_data,
             init,
             command,
+            processes,
             env: env.clone(),
             files,
         }
@@ -505,6 +508,12 @@ pub fn log_tail_from(path: &Path, offset: u64) -> Vec<String> {
         Ok(bytes)
     };
     crash_log::excerpt(&String::from_utf8_lossy(&read().unwrap_or_default()))
+}
+
+fn command_line(process: supervisor::Process) -> Vec<String> {
+    let launcher = (!process.env.is_empty()).then(|| "env".to_owned());
+    let variables = process.env.iter().map(|(name, value)| format!("{name}={value}"));
+    launcher.into_iter().chain(variables).chain(process.command).collect()
 }
 
 #[cfg(test)]

@@ -26,6 +26,9 @@ pub struct Start {
     /// The commands that ran first.
     pub init: Vec<Vec<String>>,
     pub command: Vec<String>,
+    /// The node's other processes. One with its own variables begins with `env`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub processes: Vec<Vec<String>>,
     /// The variables that the system file and the scenario set.
     pub env: BTreeMap<String, String>,
     pub files: BTreeMap<PathBuf, String>,
@@ -44,6 +47,12 @@ pub fn suggests_secret(name: &str) -> bool {
 }
 
 impl Start {
+    /// Its commands in the order of a shell script, each with the operator that ends it.
+    pub fn commands(&self) -> impl Iterator<Item = (&Vec<String>, &'static str)> {
+        let others = self.processes.iter().map(|it| (it, " &"));
+        self.init.iter().map(|it| (it, "")).chain(others).chain([(&self.command, "")])
+    }
+
     /// Masks its secrets. An image's variables may come from the user's `.env` file under any name,
     /// so it loses them all.
     #[must_use]
@@ -64,7 +73,7 @@ impl Start {
             *text = if is_private { OMITTED.to_owned() } else { masked(text) };
         }
 
-        for command in self.init.iter_mut().chain([&mut self.command]) {
+        for command in self.init.iter_mut().chain(&mut self.processes).chain([&mut self.command]) {
             for at in 1..command.len() {
                 command[at] = after(&command[at - 1], &command[at]);
             }

@@ -201,7 +201,8 @@ fn start_error(why: &str, recorder: &Recorder, run_dir: &RunDir) -> String {
         }
         error += &format!("; {}", end_of_log(&recorder.last_output(node)));
     }
-    let refusal = manifest.nodes.iter().find_map(|it| usage_error(&run_dir.node_log(it)));
+    let ended = manifest.nodes.iter().find(|it| first.starts_with(&format!("node {it} ")));
+    let refusal = ended.and_then(|it| usage_error(&run_dir.node_log(it)));
     if let Some(line) = refusal.filter(|it| !error.contains(it)) {
         error += &format!("\nits log begins with:\n  {line}");
     }
@@ -224,7 +225,9 @@ fn usage_error(log: &std::path::Path) -> Option<String> {
     start
         .lines()
         .find(|it| !it.trim().is_empty())
-        .filter(|_| start.to_lowercase().contains("usage"))
+        .filter(|_| {
+            start.lines().any(|it| it.to_lowercase().contains("usage:") || it.starts_with("Usage"))
+        })
         .map(str::to_owned)
 }
 

@@ -437,5 +437,14 @@ fn conditions_on_strings_and_errors_work_in_go_and_rust() {
         let done = gdb(&scene, "exec --seed 1 --at 0 ./values", &commands).expect(VALID);
         assert_says(&done, &["\"k1\"", "\"k2\"", "no space"]);
         assert!(!done.stdout.contains("\"k0\"") && !done.stdout.contains("\"k9\""), "{done}");
+
+        if compiler == "go" {
+            let done = gdb(
+                &scene,
+                "exec --seed 1 --at 0 ./values",
+                &["lbreak stored", "continue", "print 'main.root'"],
+            );
+            assert_says(&done, &["= b'/top'"]);
+        }
     }
 }

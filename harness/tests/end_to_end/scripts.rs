@@ -76,3 +76,18 @@ fn a_lost_write_recurs_and_an_impossible_step_prevents_a_pass() {
         expect(&scene, &script.replace("forgets", "none"), "", fixed);
     }
 }
+
+#[test]
+#[ignore = "second tier"]
+fn the_page_and_the_script_start_every_process_of_a_node() {
+    let Some(scene) = shelf("script-processes") else { return };
+    let side = "{ command = ['sleep', '999'], env.NODE = '{id}' }";
+    let system = std::fs::read_to_string(scene.path("shelf.toml")).unwrap();
+    scene.file("shelf.toml", format!("processes.side = {side}\n{system}"));
+    let Some(script) = export(&scene, API, "drops-tags") else { return };
+
+    for text in [&script, &std::fs::read_to_string(scene.path("bug.md")).unwrap()] {
+        assert!(text.replace('\'', "").contains("env NODE=n1 sleep 999 &"), "{text}");
+    }
+    expect(&scene, &script, "", 1);
+}

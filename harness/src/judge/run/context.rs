@@ -24,7 +24,7 @@ const LISTED_MAX: usize = 8;
 /// The commands of the workload `api` that it names: the longest burst without faults.
 const COMMANDS_MAX: usize = 20;
 const OWN_STEPS_PER_KIND: usize = 2;
-const FAULTS_AFTER_WRITE: usize = 3;
+const FAULTS_AFTER_WRITE: usize = 4;
 
 pub fn explain(run: &RunDir, manifest: &Manifest, faults: &[FaultEvent], verdict: &mut RunVerdict) {
     let causes = causes(verdict);
@@ -85,12 +85,14 @@ fn last_restarts(run: &RunDir, manifest: &Manifest, until: u64) -> Vec<Step> {
     manifest.nodes.iter().filter_map(restart).collect()
 }
 
-/// A missing write and the first faults after its invocation. Final reads reveal the loss much later.
+/// A missing write and the first faults during or after it. Final reads reveal the loss much later.
 fn faults_after_write(subject: &Subject, faults: &[FaultEvent]) -> Vec<Step> {
     let Some(write) = subject.cited.iter().find(|it| !it.is_read()) else { return Vec::new() };
     let step = |time, text| Step { time, at: String::new(), text };
 
-    let later = faults.iter().filter(|it| it.op == FaultOp::Inject && it.time >= write.time());
+    let healed = faults.iter().filter(|it| it.op == FaultOp::Heal && it.time < write.time());
+    let healed = std::collections::HashSet::<_>::from_iter(healed.map(|it| it.id));
+    let later = faults.iter().filter(|it| it.op == FaultOp::Inject && !healed.contains(&it.id));
     let mut steps = vec![step(write.time(), format!("a client invokes {:.300}", write.request()))];
     steps.extend(later.take(FAULTS_AFTER_WRITE).map(|it| step(it.time, describe_fault(it))));
     steps

@@ -40,7 +40,7 @@ pub(super) fn lines(start: &Start) -> Vec<String> {
         lines.push("END_OF_FILE".to_owned());
     }
     lines.extend(start.env.iter().map(|(name, value)| format!("export {name}={}", quoted(value))));
-    for command in start.init.iter().chain([&start.command]) {
+    for (command, end) in start.commands() {
         let Some((program, args)) = command.split_first() else { continue };
         // The directory of a build is an accident of the machine.
         let mut text = quoted(program.rsplit('/').next().unwrap_or(program)).to_string();
@@ -52,7 +52,7 @@ pub(super) fn lines(start: &Start) -> Vec<String> {
                 quoted(word)
             );
         }
-        lines.extend(text.lines().map(str::to_owned));
+        lines.extend((text + end).lines().map(str::to_owned));
     }
     lines
 }

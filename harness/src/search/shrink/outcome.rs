@@ -105,7 +105,7 @@ impl Shrunk {
         match self.is_smaller() {
             true => format!("shrunk to {}", size(&self.scenario)),
             false if self.runs == 0 => {
-                format!("no run ended in time, which leaves its {}", size(&self.original))
+                format!("no smaller run ended in time, which leaves its {}", size(&self.original))
             }
             false => format!("nothing could be removed from its {}", size(&self.original)),
         }

@@ -50,12 +50,16 @@ impl Cluster {
         format!("{definition}start {node} {name}{}\n", if is_wiped { " empty" } else { "" })
     }
 
+    pub fn has_further_processes(&self) -> bool {
+        self.starts.iter().any(|it| !it.processes.is_empty())
+    }
+
     fn body(&mut self, node: &str, incarnation: u32) -> String {
         let start = self
             .starts
             .iter()
             .rfind(|it| it.node.as_str() == node && it.incarnation <= incarnation);
-        let Some(Start { files, env, init, command, .. }) = start else { return "false".into() };
+        let Some(start @ Start { files, env, .. }) = start else { return "false".into() };
 
         // A server may rewrite its own configuration.
         let first = self.starts.iter().find(|it| it.node.as_str() == node && incarnation > 0);
@@ -72,14 +76,16 @@ impl Cluster {
                 .map(|(name, value)| words(["export", &format!("{name}={value}")])),
         );
 
-        let commands = init.iter().map(|it| ("", it.clone())).chain([("exec ", command.clone())]);
-        for (prefix, argv) in Vec::from_iter(commands) {
+        let commands = Vec::from_iter(start.commands().map(|(argv, end)| (argv.clone(), end)));
+        for (at, (argv, end)) in commands.iter().enumerate() {
+            let prefix = if at + 1 == commands.len() { "exec " } else { "" };
             let Some((program, args)) = argv.split_first() else { continue };
             let program =
                 if program.starts_with(NODE_FOLDER) { program } else { self.need(program) };
             lines.push(
                 prefix.to_owned()
-                    + &words([program].into_iter().chain(args.iter().map(String::as_str))),
+                    + &words([program].into_iter().chain(args.iter().map(String::as_str)))
+                    + end,
             );
         }
         lines.join("\n")

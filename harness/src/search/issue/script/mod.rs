@@ -225,7 +225,10 @@ impl Writer<'_> {
         if manifest.has_images() {
             self.lose("the files and variables of container images");
         }
-        if self.requests.client.is_some_and(|it| it.get(&["processes"]).is_some()) {
+        if self.cluster.has_further_processes() {
+            self.lose("watching the further processes of a node for exits");
+        } else if self.requests.client.is_some_and(|it| it.get(&["processes"]).is_some()) {
+            // Earlier versions did not record their commands.
             self.lose("the further processes of a node");
         }
         if self.steps.omitted > 0 {
