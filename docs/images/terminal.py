@@ -15,7 +15,7 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 # The lines of each command's output that are shown.
 SHOWN = {
-    "soak": r"^failed .*\n|^violation .*\n(?: .*\n)+may be .*\n.*\n|^smallest .*\n",
+    "soak": r"^failed .*\n|^violation .*\n(?: .*\n)+|^may be .*\n.*\n|^smallest .*\n",
     "run": r"^violation .*\n|^ +[\d.]+s client \w+: compact .*\n",
     "export": r"^note: packed .*\n(?: .*\n)*",
     "replay": r"^(?:replay|gone) .*\n(?: .*\n)*",
