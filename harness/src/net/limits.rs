@@ -19,8 +19,6 @@ pub(super) const SECRETS_CACHED_MAX: usize = 1024;
 pub(super) const PLAINTEXT_CHARS_MAX: usize = 400;
 /// The buffer size of the pipes between a client and its connection task.
 pub(super) const CLIENT_PIPE_BYTES: usize = 64 << 10;
-/// Concurrent connections of one peer proxy. Further ones wait in the kernel's backlog.
-pub(super) const CONNECTIONS_PER_PROXY_MAX: usize = 1024;
 pub(super) const IO_THREADS_MAX: usize = 8;
 /// How long an I/O thread busy-polls for the next message of a burst.
 pub(super) const BUSY_POLL: Duration = Duration::from_micros(30);

@@ -110,6 +110,7 @@ impl ProxyListener {
                     }
                 }
                 Err(error) => {
+                    super::descriptors::note(&error);
                     tracing::warn!(address = %self.address, %error, "cannot listen on a peer's address");
                     tokio::time::sleep(limits::ACCEPT_RETRY).await;
                 }

@@ -21,6 +21,7 @@ mod address;
 mod client_link;
 mod connection;
 mod counters;
+pub(crate) mod descriptors;
 mod effect;
 mod flow;
 mod half_open;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 
 use super::connection::{Broken, Side, proxy_connection, reset_when_dropped};
 use super::counters::LiveCounters;
@@ -26,12 +26,11 @@ pub(super) struct Proxy {
 }
 
 impl Proxy {
-    /// Accepts connections until it is cancelled.
+    /// Accepts connections until it is cancelled. Their number has no limit of its own, at which
+    /// abandoned connections would make the target unreachable.
     pub(super) async fn accept(self: Arc<Self>, listener: &TcpListener) {
         let proxy = self;
-        let slots = Arc::new(Semaphore::new(limits::CONNECTIONS_PER_PROXY_MAX));
         loop {
-            let Ok(permit) = Arc::clone(&slots).acquire_owned().await else { return };
             match listener.accept().await {
                 Ok((near, _)) => {
                     let proxy = Arc::clone(&proxy);
@@ -42,11 +41,11 @@ impl Proxy {
                         if let Ok(near) = TcpStream::from_std(near) {
                             proxy.serve(near).await;
                         }
-                        drop(permit);
                     });
                 }
                 Err(error) => {
                     let link = &proxy.forward.link;
+                    super::descriptors::note(&error);
                     tracing::warn!(%link, %error, "cannot accept a peer's connection");
                     tokio::time::sleep(limits::ACCEPT_RETRY).await;
                 }

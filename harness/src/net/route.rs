@@ -64,6 +64,10 @@ impl Route {
     /// Connects with `TCP_NODELAY` and a timeout. Dropping the socket resets the connection, as
     /// with [`super::connection::reset_when_dropped`].
     pub(super) async fn dial(&self) -> io::Result<TcpStream> {
+        self.connect().await.inspect_err(super::descriptors::note)
+    }
+
+    async fn connect(&self) -> io::Result<TcpStream> {
         match self {
             Route::Namespace { netns, from, port } => netns.dial(*from, *port).await,
             Route::Loopback(address) => {

@@ -77,6 +77,7 @@ impl UdpProxy {
                         for port in ports {
                             let key = (owner.clone(), peer.clone(), port);
                             if let Err(error) = proxy.socket(&key).await {
+                                super::descriptors::note(&error);
                                 tracing::warn!(?key, %error, "cannot open a UDP proxy socket");
                             }
                         }

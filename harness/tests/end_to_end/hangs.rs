@@ -159,3 +159,23 @@ fn the_first_waiter_of_a_stripped_go_program_is_named() {
     assert_eq!(verdict["stats"]["signatures"][0], "liveness: no-progress (in main.store.compact)");
     assert_says(&verdict, "liveness", "(main.go:18)");
 }
+
+#[test]
+#[ignore = "second tier"]
+fn abandoned_connections_never_make_a_server_look_unavailable() {
+    let Some(scene) = shelf("descriptors").map(Scene::allowing_harness_failure) else { return };
+    let run = |limit: &str| {
+        let script = format!(
+            "ulimit {limit}; exec \"$0\" run --system shelf.toml --nodes 1 --workload read-write \
+             --faults none --option trait=ignores-a-burst --option victim=all --clients 100 --rate 500 \
+             --op-timeout 200ms --time-limit 8s --min-ok 1 --out out"
+        );
+        let mut command = Command::new("sh");
+        command.args(["-c", &script]).arg(crate::support::whitewater());
+        scene.spawn(command, limit, &[]).finish()
+    };
+
+    run("-Sn 512").expect(VALID);
+    let done = run("-n 512").expect(results::exit_code::HARNESS_FAILURE);
+    assert!(done.words().contains("many open files"), "{done}");
+}

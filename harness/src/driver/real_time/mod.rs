@@ -36,6 +36,7 @@ use crate::host::guardian::{
     Guardian, GuardianCommand, GuardianError, GuardianEvent, NodeNetwork, StartNode,
 };
 use crate::host::suspensions::SuspensionDetector;
+use crate::net::descriptors::Supply;
 use crate::net::{Delivery, Latency, Namespaces, NetworkConfig, Placement, RouterConfig, Subnet};
 use client_task::{Command, client_name};
 use node_pipes::NodeOutput;
@@ -97,6 +98,7 @@ pub struct RealTime {
     ending: Option<Ending>,
     /// Results of actions, queued until the current batch has been executed.
     follow_ups: VecDeque<Event>,
+    descriptors: Supply,
 }
 
 impl RealTime {
@@ -154,8 +156,10 @@ impl RealTime {
                 // coordinator's expired timers.
                 biased;
                 _ = flush.tick() => {
-                    self.records.write(Recorder::flush);
-                    self.poll_init();
+                    self.records.write(Recorder::flush); self.poll_init();
+                    if let Some(why) = self.descriptors.take_shortage() {
+                        self.fail(why);
+                    }
                     self.follow_up().await;
                     self.records.panic()
                 }
@@ -207,6 +211,7 @@ impl RealTime {
 
     /// Starts everything except the nodes. Client tasks run on `clients`.
     async fn begin(setup: Setup, clients: &Handle) -> Result<(Self, Inbox), DriveError> {
+        let descriptors = Supply::raise();
         let (events, events_inbox) = mpsc::channel(limits::EVENTS_MAX);
         let (outputs, outputs_inbox) = mpsc::channel(limits::EVENTS_MAX);
         let Setup { plan, launcher, recorder, transport, began } = setup;
@@ -311,6 +316,7 @@ impl RealTime {
             began,
             ending: None,
             follow_ups: VecDeque::new(),
+            descriptors,
         };
         let inbox =
             Inbox { guardian: guardian_events, events: events_inbox, outputs: outputs_inbox };
@@ -325,7 +331,8 @@ impl RealTime {
     fn snapshot(&self) -> Snapshot {
         let mut snapshot = self.coordinator.snapshot();
         if let Some(node) = snapshot.unready.first() {
-            let said = match log_tail(&self.launcher.run_dir.node_log(node)).pop() {
+            let tail = log_tail(&self.launcher.run_dir.node_log(node));
+            let said = match tail.iter().rfind(|it| !it.trim().is_empty()) {
                 Some(line) => format!("the last line of its log: {line}"),
                 None => "it printed nothing".to_owned(),
             };
