@@ -61,7 +61,8 @@ impl Launcher {
         let mut argv = match self.system.client.as_ref().map(|it| (&it.command, &it.http)) {
             None => vec![whitewater.clone(), line_client::SUBCOMMAND.to_owned(), port],
             Some((_, Some(http))) => {
-                let http = serde_json::to_string(http).expect("exchanges are JSON");
+                let http = serde_json::to_string(&http.clone().filled(&places))
+                    .expect("exchanges are JSON");
                 vec![whitewater.clone(), http_client::SUBCOMMAND.to_owned(), port, http]
             }
             Some((ClientCommand::Lines(_), None)) => Vec::new(),

@@ -27,7 +27,7 @@ impl Launcher {
         Ok(Some(Described {
             nodes,
             port: self.system.ports.number(Ports::CLIENT).unwrap_or_default(),
-            http: self.system.client.as_ref().and_then(|it| it.http.clone()),
+            http: self.system.client.as_ref().and_then(|it| Some(it.http.clone()?.filled(places))),
             op_timeout: self.op_timeout,
         }))
     }

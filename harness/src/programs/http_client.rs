@@ -86,7 +86,8 @@ pub(super) fn answer(agent: &Agent, node: &str, http: &Http, request: &Json) -> 
     };
     let (url, body) =
         (format!("{node}{}", fill(&exchange.path, request)), fill(&exchange.body, request));
-    match call(agent, [&exchange.method, &url, &body], &BTreeMap::new(), HTTP_TIMEOUT) {
+    let headers = exchange.headers.iter().map(|(name, it)| (name.clone(), fill(it, request)));
+    match call(agent, [&exchange.method, &url, &body], &headers.collect(), HTTP_TIMEOUT) {
         Err(ureq::Error::Http(error)) => {
             error_reply(error_code::MALFORMED_REQUEST, &error.to_string())
         }
@@ -243,12 +244,18 @@ mod tests {
             (head, String::from_utf8_lossy(&body).into_owned())
         });
         let write = http(
-            "[write]\nmethod = \"PUT\"\npath = \"/kv/{key}?x\"\nbody = \"v={value.base64}==\"",
+            "[write]\nmethod = \"PUT\"\npath = \"/kv/{key}?x\"\nbody = \"v={value.base64}==\"\n\
+             headers.Authorization = 'Bearer {options.token} {key}'",
         );
+        let mut places = crate::system::Places::default();
+        places.set("options.token", "t1");
+        let write = write.filled(&places);
+
         let request = json!({ "type": "write", "key": "k1", "value": 17 });
         let answer = answer(&Agent::new_with_defaults(), &node, &write, &request);
         let (head, body) = server.join().unwrap();
         assert!(head.starts_with("PUT /kv/k1?x HTTP/1.1\r\n"), "{head}");
+        assert!(head.contains("authorization: Bearer t1 k1\r\n"), "{head}");
         assert_eq!((&*body, answer), ("v=MTc===", json!({ "type": "write_ok" })));
     }
 }

@@ -4,11 +4,21 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::Places;
+
 /// The exchange for each request type.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(transparent)]
 pub struct Http(pub BTreeMap<String, Exchange>);
+
+impl Http {
+    /// Expands the placeholders in headers, such as an option that holds a token.
+    pub fn filled(mut self, places: &Places) -> Http {
+        self.0.values_mut().for_each(|it| it.headers = places.fill_env(&it.headers));
+        self
+    }
+}
 
 /// An HTTP request template, and how to interpret the response. `{key}`, `{value}`, `{from}` and
 /// `{to}` expand to the request's fields as JSON, except that a string key is not quoted.
@@ -24,6 +34,9 @@ pub struct Exchange {
     /// The request body, such as `{value}`.
     #[serde(default)]
     pub body: String,
+    /// The request's headers, such as `Authorization`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub headers: BTreeMap<String, String>,
     /// A JSON pointer (RFC 6901) to the value in the response of a read; `""` is the whole body.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub value: Option<String>,
