@@ -47,7 +47,8 @@ pub fn pipeline(argv: &[String], input: &str) -> String {
 pub fn curl(method: &str, url: &str, headers: &BTreeMap<String, String>, body: &str) -> String {
     let line = |(name, value): (&String, &String)| {
         let is_public = ["content-type", "accept"].contains(&&*name.to_lowercase());
-        format!("{name}: {}", if is_public { value } else { "VALUE" })
+        let scheme = SCHEMES.iter().find(|it| value.starts_with(*it)).unwrap_or(&"");
+        if is_public { format!("{name}: {value}") } else { format!("{name}: {scheme}VALUE") }
     };
     let mut lines = Vec::from_iter(headers.iter().map(line));
     if !body.is_empty() && !headers.keys().any(|it| it.eq_ignore_ascii_case("content-type")) {
@@ -61,6 +62,16 @@ pub fn curl(method: &str, url: &str, headers: &BTreeMap<String, String>, body: &
         words.extend(["--data-raw", body]);
     }
     Vec::from_iter(words.into_iter().map(quoted)).join(" ")
+}
+
+/// The authentication schemes of HTTP, which are no part of a secret.
+pub const SCHEMES: [&str; 3] = ["Bearer ", "Basic ", "Token "];
+
+/// Puts a text in place of the values that [`curl`] has hidden.
+pub fn with_header_values(code: &str, value: &str) -> String {
+    SCHEMES.iter().chain(&[""]).fold(code.to_owned(), |code, scheme| {
+        code.replace(&format!(": {scheme}VALUE'"), &format!(": {scheme}{value}'"))
+    })
 }
 
 #[cfg(test)]

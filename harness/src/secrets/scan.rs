@@ -11,6 +11,7 @@ use serde_json::Value as Json;
 use super::Secret;
 use super::mask::BYTES_MIN;
 use super::rules::{self, is_name_char, is_path, is_secret_name, is_token};
+use crate::host::shell::SCHEMES;
 use crate::manifest::suggests_secret;
 use crate::system::{env_file, parse_yaml};
 
@@ -56,8 +57,8 @@ pub struct Scanner {
     defined: BTreeMap<String, Vec<String>>,
     /// The names of the environment files and secrets of the Compose files so far.
     private_files: BTreeSet<String>,
-    /// The names of their services, which every page shows anyway.
-    services: BTreeSet<String>,
+    /// The names of systems, services, roles and programs, which every page shows anyway.
+    public_names: BTreeSet<String>,
     /// The values that were found, by name.
     found: BTreeMap<String, BTreeSet<String>>,
 }
@@ -75,7 +76,7 @@ impl Scanner {
 
         let secret = |name: &String, value: &String| {
             let needs_name =
-                rules::needs_name(name, value, system) || self.services.contains(value);
+                rules::needs_name(name, value, system) || self.public_names.contains(value);
             Secret { name: name.clone(), value: value.clone(), needs_name }
         };
         self.found.iter().flat_map(|(name, all)| all.iter().map(|it| secret(name, it))).collect()
@@ -101,6 +102,8 @@ impl Scanner {
         if path.ends_with(".toml")
             && let Ok(tree) = toml::from_str::<Json>(text)
         {
+            self.public_names.extend(names_of_system(&tree));
+
             // A bug report names the default beside an option's value.
             for (name, option) in tree["options"].as_object().into_iter().flatten() {
                 self.define(
@@ -115,7 +118,7 @@ impl Scanner {
             && let Ok((tree, _)) = parse_yaml(text)
         {
             self.private_files.extend(private_files(&tree));
-            self.services
+            self.public_names
                 .extend(tree["services"].as_object().into_iter().flat_map(|it| it.keys().cloned()));
             return self.tree("", &tree);
         }
@@ -254,8 +257,7 @@ impl Scanner {
                 r"\$+\{(\w+)(?::?-([^}]*)|:?[?+][^}]*)?\}|^\$+([A-Z_][A-Z_0-9]*)$|\{([a-z][\w.-]*)\}",
             )
         });
-        let schemes = ["Bearer ", "Basic ", "Token "];
-        let value = schemes.iter().find_map(|it| value.strip_prefix(it)).unwrap_or(value).trim();
+        let value = SCHEMES.iter().find_map(|it| value.strip_prefix(it)).unwrap_or(value).trim();
         if is_path(value) || value.starts_with("$(") {
             return;
         }
@@ -287,6 +289,15 @@ impl Scanner {
             self.found.entry(name.to_owned()).or_default().extend(spellings);
         }
     }
+}
+
+/// The names of a system file's system, roles and programs.
+fn names_of_system(system: &Json) -> impl Iterator<Item = String> {
+    let roles = || system["roles"].as_object().into_iter().flatten();
+    let tables = roles().map(|(_, role)| role).chain([system]);
+    let programs = tables.filter_map(|it| it["command"][0].as_str()).map(file_name);
+    let names = roles().map(|(name, _)| name.as_str()).chain(system["name"].as_str());
+    names.chain(programs).map(str::to_owned)
 }
 
 fn private_files(compose: &Json) -> impl Iterator<Item = String> {

@@ -191,6 +191,20 @@ fn a_compose_service_has_the_secrets_of_its_translation() {
 }
 
 #[test]
+fn the_names_of_a_system_its_roles_and_its_programs_are_not_masked() {
+    for line in [
+        "name = 'tarantool'",
+        "command = ['/opt/tarantool']",
+        "roles.tarantool.count = 1",
+        "roles.store.command = ['tarantool']",
+    ] {
+        let system = format!("{line}\nenv.TT_PASSWORD = 'tarantool'");
+        let mask = found_in("tt.toml", &system, Syntax::Settings).mask();
+        assert_eq!(mask.text("TT_PASSWORD=tarantool tarantool"), "TT_PASSWORD=OMITTED tarantool");
+    }
+}
+
+#[test]
 fn the_names_of_services_and_of_files_in_this_directory_are_not_masked() {
     let compose = "services: { wordpress: { environment: { DB_PASSWORD: wordpress } } }";
     let mask = found_in("compose.yml", compose, Syntax::Settings).mask();
