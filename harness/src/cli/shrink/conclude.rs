@@ -137,6 +137,10 @@ fn describe(page: &mut Page, shrunk: &Shrunk, size: &str, how_often: &str) {
     let path = typed(&path);
     page.item(0, (BOLD, "next"), TEXT_AT, "Run it:");
     page.line(format!("{:TEXT_AT$}  whitewater run {}", "", quoted(&path)));
+    if confirmation.issue.is_none() {
+        page.paragraph(TEXT_AT, "Then write that run's bug report:");
+        page.line(format!("{:TEXT_AT$}  whitewater export --format issue --out bug.md", ""));
+    }
     if !is_minimal {
         page.paragraph(TEXT_AT, "The result may not be minimal. Continue with a larger budget:");
         page.line(format!("{:TEXT_AT$}  whitewater shrink {} --budget 10m", "", quoted(&path)));

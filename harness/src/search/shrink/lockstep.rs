@@ -44,7 +44,9 @@ const SEARCH_MAX: Duration = Duration::from_mins(1);
 const RECORDED_FAULT_SEEDS: u64 = 24;
 /// Runs that check that the result fails every time.
 const CONFIRMATIONS: u32 = 3;
-/// The first of them may exceed the budget by this much.
+/// The share of the budget at which the first of them is cut short.
+const CONFIRMED_BY: f64 = 0.9;
+/// Its repetition may exceed the budget by this much.
 const OVERTIME: Duration = Duration::from_secs(5);
 /// The share of the budget that is left for [`robust`], those runs and the [`Trials`].
 const RESERVE_DIVISOR: u32 = 3;
@@ -149,17 +151,24 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
             job.frontend.step(text)
         }
     };
+    // The bug report needs this run, so it precedes everything optional.
+    step("confirming the result");
+    let mut first = confirm_or_fall_back(job, &clock, &mut reduced);
+
     step("looking for a form that fails under more seeds");
     let until = robust_until(job.began.elapsed(), clock.limit);
     let is_late = || clock.is_past(until);
     let phase = Job { launcher: Launcher { should_stop: &is_late, ..job.launcher }, ..*job };
     if let Some(better) = robust::choose(&phase, &reduced.smallest, &reduced.larger, &reduced.check)
     {
-        reduced.larger.push(std::mem::replace(&mut reduced.smallest, better));
+        let is_late = || clock.is_past(clock.limit.mul_f64(CONFIRMED_BY));
+        let launcher = Launcher { should_stop: &is_late, ..job.launcher };
+        let confirmation = confirm_once(&launcher, &better, &reduced.check, detail(job));
+        if confirmation.violated.is_some() {
+            (reduced.smallest, first) = (better, confirmation);
+        }
     }
 
-    step("confirming the result");
-    let first = confirm_or_fall_back(job, &clock, &mut reduced);
     let Reduced { smallest, check, runs, is_minimal, .. } = reduced;
 
     // An interrupted run takes a moment to end.
@@ -363,7 +372,7 @@ fn confirm_or_fall_back(job: &Job<'_>, clock: &Clock<'_>, reduced: &mut Reduced)
 
     // A broken cluster can make the rest of a run very slow, so the run may be cut short. Only if it
     // has not failed by then is it repeated, because the timeline and the bug report need it.
-    let is_late = || clock.is_past(clock.limit.mul_f64(0.9));
+    let is_late = || clock.is_past(clock.limit.mul_f64(CONFIRMED_BY));
     let limited = Launcher { should_stop: &is_late, ..job.launcher };
     let is_overdue = || clock.is_past(clock.limit + OVERTIME);
     let last = Launcher { should_stop: &is_overdue, ..job.launcher };

@@ -16,8 +16,9 @@
 //!    so that removing one of them does not redraw the others. [`cuts`] keep what its finding suggests.
 //! 2. [`passes`] remove faults, operations, nodes and time until a fixed point. The [`shrinker`]
 //!    tests their candidates in parallel, with a deterministic or a statistical oracle.
-//! 3. [`robust`] prefers a result that fails under many seeds, and so on other builds.
-//! 4. Confirmation runs measure the result's failure rate and record its timeline ([`outcome`]).
+//! 3. A confirmation run records the result's timeline ([`outcome`]).
+//! 4. [`robust`] prefers a result that fails under many seeds, and so on other builds. Further runs
+//!    measure its failure rate.
 //!
 //! [`lockstep`] and [`real_time`] drive these steps and divide the budget among them.
 

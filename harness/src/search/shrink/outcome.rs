@@ -265,7 +265,12 @@ impl Confirmation {
         if detail == Detail::Outline && (1..=OPERATIONS_SHOWN).contains(&scenario.op.len()) {
             let mut ops = Vec::from_iter(Op::all(&shown));
             ops.sort_by_key(|it| it.line);
-            let ops = ops.iter().take(scenario.op.len()).map(|it| Step {
+
+            // A final read is not scripted, but may be the one that shows the failure.
+            let subject = timeline::Subject::of(&shown, violation);
+            let (scripted, later) = ops.split_at(scenario.op.len().min(ops.len()));
+            let cited = later.iter().filter(|it| subject.cites(it)).take(OPERATIONS_SHOWN);
+            let ops = scripted.iter().chain(cited).map(|it| Step {
                 time: Some(it.time()),
                 text: format!("{} -> {}", it.request(), truncate(&it.outcome(), 200)),
             });
