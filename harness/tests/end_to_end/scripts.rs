@@ -91,3 +91,46 @@ fn the_page_and_the_script_start_every_process_of_a_node() {
     }
     expect(&scene, &script, "", 1);
 }
+
+#[test]
+#[ignore = "second tier"]
+fn concurrent_requests_overlap_and_get_the_variables_of_the_client() {
+    let Some(scene) = shelf("script-race") else { return };
+    let system = std::fs::read_to_string(scene.path("shelf.toml")).unwrap();
+    let client = "[client]
+        env.ROUTE = 'tag'
+        command.write.run = ['sh', '-c', 'curl -fsS -X PUT http://{node}:7000/$ROUTE/{key} -d {value}']
+        command.read = { run = ['curl', '-sS', 'http://{node}:7000/kv/{key}'], missing = ['null'] }";
+    scene.file("shelf.toml", system.split("[client.http]").next().unwrap().to_owned() + client);
+    let steps = "op_timeout = '5s'
+        op = [{ client = 0, at = '0s', f = 'write', key = 'k', value = 7, node = 'n1' },
+        { client = 1, at = '0s', f = 'write', key = 'k', value = 8, node = 'n1' },
+        { client = 0, at = '3s', f = 'read', key = 'k' }]";
+    scene.file("race.toml", steps);
+
+    let flags = format!("race.toml {REGISTER} --option victim=n1");
+    let Some(script) = export(&scene, &flags, "loses-concurrent") else { return };
+    assert!(std::fs::read_to_string(scene.path("bug.md")).unwrap().contains("ROUTE=tag"));
+    expect(&scene, &script, "", 1);
+    expect(&scene, &script.replace("loses-concurrent", "none"), "", 0);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_shrink_confirms_first_and_its_timeline_has_the_final_read() {
+    let Some(scene) = shelf("shrunk-timeline") else { return };
+    let steps = "op = [{ client = 0, at = '0s', f = 'write', key = 'k', value = 7 }]
+        fault = [{ kind = 'kill-all', at = '100ms', for = '100ms' }]";
+    scene.file("lost.toml", steps);
+    run(
+        &scene,
+        &format!("lost.toml {REGISTER} --nodes 1 --option victim=all"),
+        "forgets",
+        VIOLATION,
+    );
+
+    let done = scene.whitewater("shrink out/latest --out small.toml --budget 20s").expect(VALID);
+    assert!(done.stdout.contains("ms  read k -> null"), "{done}");
+    let (_, later) = done.stderr.split_once("confirming the result").unwrap();
+    assert!(later.contains("fails under more seeds"), "{done}");
+}

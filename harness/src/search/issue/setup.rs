@@ -104,8 +104,8 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest) -> String {
     for damage in crate::judge::damaged_side_files(run) {
         let _ = writeln!(text, "\n**This report may be incomplete:** {}.", escaped(&damage));
     }
-    let build = super::shell::Client::of(run, manifest)
-        .and_then(|it| it.get(&["build"])?.clone().try_into().ok());
+    let client = super::shell::Client::of(run, manifest);
+    let build = client.as_ref().and_then(|it| it.get(&["build"])?.clone().try_into().ok());
     list(
         &mut text,
         "This command prepares their files",
@@ -134,6 +134,14 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest) -> String {
             let _ = write!(text, "\n{name} starts so:\n\n{}", block("sh", &lines(start)));
             shown = start;
         }
+    }
+
+    let variables = client.iter().flat_map(|it| it.variables(manifest));
+    let exports = Vec::from_iter(
+        variables.filter_map(|(name, value)| Some(format!("export {name}={}", quoted(&value?)))),
+    );
+    if !exports.is_empty() {
+        let _ = write!(text, "\nThe clients have these variables:\n\n{}", block("sh", &exports));
     }
 
     let options = manifest.internal.changed_options.iter().cloned();

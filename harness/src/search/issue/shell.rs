@@ -96,6 +96,32 @@ impl Client {
             .replace("{system_dir}", &self.directory)
     }
 
+    /// The variables that the client's command lines get from the system file. The value is `None` if
+    /// only a run can expand it.
+    pub(super) fn variables(&self, manifest: &Manifest) -> BTreeMap<&str, Option<String>> {
+        let is_program = self.get(&["client", "command"]).is_some_and(toml::Value::is_array);
+        // Reports omit all variables of containers.
+        if is_program || manifest.has_images() {
+            return BTreeMap::new();
+        }
+
+        let placeholder = regex_lite::Regex::new(r"\{[a-z_][\w.-]*\}").expect("a constant");
+        let is_known = |it: regex_lite::Match<'_>| {
+            self.options.contains_key(it.as_str())
+                || ["{system_dir}", "{ports.client}"].contains(&it.as_str())
+        };
+        let expanded =
+            |text| placeholder.find_iter(text).all(is_known).then(|| self.filled(text, "n1"));
+        let of = |path: &[&str]| {
+            let table = self.get(path).and_then(toml::Value::as_table).into_iter().flatten();
+            table.map(|(name, value)| (name.as_str(), value.as_str().and_then(expanded)))
+        };
+
+        // The other entries of `[env]` describe a node.
+        let shared = of(&["env"]).filter(|(_, value)| value.is_some());
+        shared.chain(of(&["client", "env"])).filter(|(name, _)| *name != "PATH").collect()
+    }
+
     /// The command that writes a fence.
     pub(super) fn fence(&self, value: &Json) -> Option<String> {
         let write = self.table.get("api")?.get(FENCE)?.get("write")?.as_str()?;
@@ -142,7 +168,9 @@ impl Client {
             );
         };
         let (ip, port) = self.address(node)?;
-        Some(curl(&exchange.clone().try_into().ok()?, &format!("{ip}:{port}"), request))
+        let mut exchange: Exchange = exchange.clone().try_into().ok()?;
+        exchange.headers.values_mut().for_each(|it| *it = self.filled(it, node));
+        Some(curl(&exchange, &format!("{ip}:{port}"), request))
     }
 }
 
@@ -159,7 +187,15 @@ fn command(
 
 fn curl(exchange: &Exchange, address: &str, request: &Json) -> String {
     let url = format!("http://{address}{}", fill(&exchange.path, request));
-    shell::curl(&exchange.method, &url, &BTreeMap::new(), &fill(&exchange.body, request))
+    let (constant, varying): (BTreeMap<_, _>, _) =
+        exchange.headers.clone().into_iter().partition(|(_, it)| fill(it, request) == *it);
+
+    // A header with a field of the request is no credential, so its value is shown.
+    let mut line = shell::curl(&exchange.method, &url, &constant, &fill(&exchange.body, request));
+    for (name, value) in varying {
+        line += &format!(" -H {}", shell::quoted(&format!("{name}: {}", fill(&value, request))));
+    }
+    line
 }
 
 #[cfg(test)]
@@ -175,6 +211,12 @@ mod tests {
         assert_eq!(
             curl(&http.try_into().unwrap(), "10.0.0.1:80", &request),
             r#"curl -g -X PUT 'http://10.0.0.1:80/kv/k'\''; id' -H 'Content-Type: application/json' --data-raw '{"v": 7}'"#
+        );
+
+        let http = table("method = 'PUT'\npath = '/'\nheaders = { A = 'Bearer t', B = '{value}' }");
+        assert_eq!(
+            curl(&http.try_into().unwrap(), "n1", &request),
+            "curl -g -X PUT http://n1/ -H 'A: Bearer VALUE' -H 'B: 7'"
         );
 
         let lines = table("run = ['cli', '-h', '{node}']\nstdin = 'SET {key} {value}'");

@@ -113,7 +113,7 @@ pub(super) fn section(
     if steps.iter().any(|it| matches!(&it.act, Act::Fault(event) if !lost_writes(event).is_empty()))
     {
         text += " A loss of unsynced writes simulates a power loss: undo those writes before the \
-                 restart. The runs in real time below have no power loss.";
+                 restart. Runs in real time have no power loss.";
     }
 
     let omitted = omitted + if steps.len() > STEPS_MAX { sql::keep_cited(&mut steps) } else { 0 };

@@ -20,7 +20,7 @@ use serde_json::json;
 use super::shell::{Client, NODE_VARIABLES};
 use super::step::{Act, Step, Steps};
 use super::steps::as_read;
-use crate::host::shell::quoted;
+use crate::host::shell::{quoted, with_header_values};
 use crate::judge::finding::Finding;
 use crate::judge::{LIVENESS, REPLICAS};
 use crate::manifest::{DifferingField, Manifest};
@@ -94,6 +94,7 @@ impl Script {
             endings: BTreeMap::new(),
             mask: case.secrets.mask(),
             commands: 0,
+            has_concurrency: false,
             sql_probe: None,
             obstacles: obstacles.clone(),
             cluster,
@@ -185,6 +186,8 @@ struct Writer<'a> {
     endings: BTreeMap<(u64, usize), String>,
     /// The workload's requests that have a command.
     commands: usize,
+    /// Whether a request began before the previous one had ended.
+    has_concurrency: bool,
     /// Present for the SQL client: a read of its table.
     sql_probe: Option<String>,
     obstacles: BTreeSet<String>,
@@ -222,6 +225,17 @@ impl Writer<'_> {
             self.code += &(self.requests.signs(&["api", "send"]) + "\n");
         }
 
+        // An SQL session has its recorded environment.
+        let client = self.requests.client.filter(|_| self.sql_probe.is_none());
+        for (name, value) in client.map(|it| it.variables(manifest)).unwrap_or_default() {
+            match value {
+                Some(value) => {
+                    self.code += &format!("client_env+=({})\n", quoted(&format!("{name}={value}")));
+                }
+                None => self.lose(&format!("the client's variable {name}")),
+            }
+        }
+
         if manifest.has_images() {
             self.lose("the files and variables of container images");
         }
@@ -246,7 +260,7 @@ impl Writer<'_> {
 
     /// A text that is only printed, and so needs no secret.
     fn shown(&self, text: &str) -> String {
-        self.mask.text(text).replace(crate::manifest::OMITTED, "***").replace(": VALUE'", ": ***'")
+        with_header_values(&self.mask.text(text), "***").replace(crate::manifest::OMITTED, "***")
     }
 
     /// Notes a step without which a correct system could give the recorded replies.
@@ -324,9 +338,16 @@ impl Writer<'_> {
             meanwhile.into_iter().any(|it| matches!(it.act, Act::Fault(_) | Act::Start { .. }));
         let saving = if let Act::Command(op) = &step.act { saving(op, number) } else { None }
             .unwrap_or_default();
-        if overlaps && request.role != Role::Outage && request.line.is_some() {
+        let mut later = self.steps.all[number..].iter().take_while(|it| it.time < request.until);
+        let is_concurrent = request.role != Role::Until
+            && later.any(|it| matches!(it.act, Act::Call(_) | Act::Command(_) | Act::Operation(_)));
+        if (overlaps || is_concurrent) && request.role != Role::Outage && request.line.is_some() {
             let code = self.code_of(&request);
             self.code += &format!("{code} &\npending{number}=$!\n");
+            if !overlaps {
+                self.code += "wait_if_sequential\n";
+                self.has_concurrency = true;
+            }
             self.endings
                 .insert((request.until, number), format!("wait \"$pending{number}\"\n{saving}"));
         } else {
@@ -383,6 +404,8 @@ impl Writer<'_> {
     fn read(&mut self, field: &DifferingField, side: usize) {
         let (node, fence) = (field.nodes[side].as_str(), OWN_FENCE + 3);
         if side == 0 {
+            // A write between the two readings would make equal states differ.
+            self.end_pending(u64::MAX);
             self.fence(fence, Role::Until, &[]);
         }
         self.requests.await_fence(fence, Role::Until, node).inspect(|it| self.send(it));
@@ -439,6 +462,9 @@ impl Writer<'_> {
         notes.extend((!self.can_tell).then(|| {
             "No reply or exit shows this failure, so the script only takes the steps.".into()
         }));
+        notes.extend(self.has_concurrency.then(|| {
+            "Some requests overlapped. Each try sends them in sequence, and then anew with that overlap.".into()
+        }));
         notes.push(format!(
             "It takes these from the current directory or PATH: {}.",
             list(self.cluster.needed.keys().map(String::as_str).collect())
@@ -457,8 +483,9 @@ impl Writer<'_> {
         }));
 
         let text = format!(
-            "#!/usr/bin/env bash\n{notes}{USAGE}# shellcheck disable={QUIET}\nsecrets=({})\n\n{body}\n{}{}",
+            "#!/usr/bin/env bash\n{notes}{USAGE}# shellcheck disable={QUIET}\nsecrets=({})\norders=({})\n\n{body}\n{}{}",
             variables.join(" "),
+            if self.has_concurrency { "sequential concurrent" } else { "sequential" },
             if self.sql_probe.is_some() { include_str!("sql.sh") } else { "" },
             include_str!("runtime.sh")
         );

@@ -97,6 +97,8 @@ link() { # add|del fault from to
 
 look_for_crash() {
   local it status
+  # A step in the background may have finished the try.
+  [ ! -e "$work/verdict" ] || exit
   for it in "${nodes[@]}"; do
     if [ -n "${alarm:-}" ] && grep -saF -m 1 -e "$alarm" "$work/$it/log"; then finish 1 "REPRODUCED: $it has logged this"; fi
     if ((BASH_SUBSHELL)) || [ -z "${pids[$it]:-}" ] || is_up "$it"; then continue; fi
@@ -122,6 +124,9 @@ step() { # milliseconds-since-the-last-step title
   printf '\n%s\n' "$2"
 }
 
+# A fixed order gives the recorded replies more often, but hides a race.
+wait_if_sequential() { [ "$order" = concurrent ] || wait $!; }
+
 curl() { command curl -sSL --noproxy '*' --fail-with-body "$@"; }
 
 shows() { [ -n "$1" ] && grep -qaP -e "$1" <<<"$reply"$'\n'"exit $status"; }
@@ -132,8 +137,9 @@ is_refused() { shows "${refused:-}" || shows "${absent:-}"; }
 
 # Runs `request` for the selected node, and returns whether it succeeded.
 attempt() {
+  [ -z "${inside:-}" ] || local client_env=()
   export -f request
-  reply=$(space=${spaces[$node]} port=${ports[$node]} timeout -k 1 "${limit:-15}" bash -c "${inside:+enter} request" 2>&1 </dev/null)
+  reply=$(space=${spaces[$node]} port=${ports[$node]} timeout -k 1 "${limit:-15}" env "${client_env[@]}" bash -c "${inside:+enter} request" 2>&1 </dev/null)
   status=$?
   ((status != 124)) || reply+='(timed out)'
   ((status != 126 && status != 127)) || { stray "a program is missing" && finish 2 "SETUP FAILED: $reply"; }
@@ -160,6 +166,8 @@ send() { # role node recorded-reply [filter...]
     look_for_crash
     if ((SECONDS > end)) || ! may_repeat "$1" "$expected" "${4:-}"; then result=failed && break; fi
     turn=$((turn + 1))
+    # If the failed attempt took effect, other requests can now fall between its two effects.
+    if ((BASH_SUBSHELL)) && [[ $order == concurrent && ${4:-} != values ]] && ! is_unavailable; then stray "step $title was sent twice"; fi
     if is_unavailable && [ -z "${pinned:-}" ]; then select_node "${nodes[turn % ${#nodes[@]}]}"; fi
     sleep 0.2
   done
@@ -241,7 +249,7 @@ compare() { # role recorded got
 # A stream, such as a watch, prints into a file until it is closed.
 open_stream() {
   export -f request
-  setsid bash -c request >"$work/stream$1" 2>&1 </dev/null &
+  setsid env "${client_env[@]}" bash -c request >"$work/stream$1" 2>&1 </dev/null &
   echo $! >"$work/stream$1.pid"
   disown
   sleep 0.3
@@ -284,6 +292,7 @@ conclude() {
   [ ! -e "$work/outage" ] || finish 1 "REPRODUCED: the last request has not succeeded for $patience s"
   if [ -e "$work/differs" ]; then
     [ -z "${is_partial:-}" ] || finish 3 "UNDECIDED: not reproduced, but see the top of this script"
+    [ "$order" = "${orders[-1]}" ] || finish 3 "UNDECIDED: not reproduced without the overlap of requests"
     finish 0 "NOT REPRODUCED: these steps did not give the recorded failure"
   fi
   [ ! -e "$work/same" ] || finish 1 "REPRODUCED: the replies show the recorded failure"
@@ -296,25 +305,28 @@ if [ "${1:-}" != --inside ]; then
   trap 'kill -KILL $!; exit 130' INT TERM
   verdict=3
   for try in $(seq "${TRIES:-5}"); do
-    mkdir "$all/$try" && printf '\nTry %s, with the data and logs in %s\n' "$try" "$all/$try"
-    setpriv --pdeathsig KILL unshare --map-root-user --net --uts --pid --mount-proc --kill-child \
-      bash "$0" --inside "$all/$try" &
-    wait
+    for order in "${orders[@]}"; do
+      work=$all/$try-$order
+      mkdir "$work" && printf '\nTry %s, with the data and logs in %s\n' "$try" "$work"
+      setpriv --pdeathsig KILL unshare --map-root-user --net --uts --pid --mount-proc --kill-child \
+        bash "$0" --inside "$work" "$order" &
+      wait
 
-    case $(cat "$all/$try/verdict" 2>/dev/null) in
-      0) verdict=0 ;;
-      1) exit 1 ;;
-      2) exit 2 ;;
-      3) ;;
-      *) echo "SETUP FAILED: see above; this host may restrict user namespaces" && exit 2 ;;
-    esac
+      case $(cat "$work/verdict" 2>/dev/null) in
+        0) verdict=0 ;;
+        1) exit 1 ;;
+        2) exit 2 ;;
+        3) ;;
+        *) echo "SETUP FAILED: see above; this host may restrict user namespaces" && exit 2 ;;
+      esac
+    done
   done
   exit "$verdict"
 fi
 
 [ $$ = 1 ] || exit 2
 declare -A names ips ports spaces pids grace
-nodes=() origin=$PWD title=0
+nodes=() origin=$PWD title=0 order=$3
 export work=$2 files=$2/files PATH=$PATH:/usr/sbin:/sbin
 export -f curl close_stream enter write
 unset {http,https,all}_proxy {HTTP,HTTPS,ALL}_PROXY

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use crate::host::shell::{SCHEMES, with_header_values};
 use crate::manifest::OMITTED;
 use crate::secrets::{SecretValue, Secrets};
 
@@ -80,9 +81,14 @@ pub fn without_secrets(code: &str, secrets: &Secrets) -> (String, BTreeSet<Strin
     }
 
     // The records of starts and the headers of requests have already lost their values.
-    code = secrets.mask().text(&code).replace(": VALUE'", &format!(": {OMITTED}'"));
+    code = with_header_values(&secrets.mask().text(&code), OMITTED);
     let named = |(at, _): (usize, _)| {
-        let words = code[..at].rsplit(|it: char| !it.is_alphanumeric() && !"_-.".contains(it));
+        let before = &code[..at];
+        let before = SCHEMES
+            .iter()
+            .find_map(|it| before.strip_suffix(it)?.strip_suffix(": "))
+            .unwrap_or(before);
+        let words = before.rsplit(|it: char| !it.is_alphanumeric() && !"_-.".contains(it));
         let own = variable_for(words.into_iter().find(|it| !it.is_empty()).unwrap_or_default());
         let known =
             all.iter().position(|secret| secret.names.iter().any(|it| variable_for(it) == own));
@@ -98,6 +104,13 @@ mod tests {
     use proptest::prelude::*;
 
     use crate::host::shell::quoted;
+
+    #[test]
+    fn the_variable_of_a_header_excludes_its_scheme() {
+        let (code, _) =
+            super::without_secrets("-H 'Authorization: Basic VALUE'", &Default::default());
+        assert_eq!(code, r#"-H 'Authorization: Basic '"$SECRET_AUTHORIZATION"''"#);
+    }
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(20))]
