@@ -109,6 +109,8 @@ fn interpret(exchange: &Exchange, kind: &str, status: u16, text: &str) -> Json {
     };
 
     match status {
+        // The setup of another node has created it.
+        _ if kind == "setup" && exchange.refused.contains(&status) => done(None),
         _ if exchange.missing.contains(&status) && exchange.value.is_some() => done(None),
         _ if exchange.missing.contains(&status) => {
             error_reply(error_code::KEY_DOES_NOT_EXIST, &detail())
@@ -210,6 +212,7 @@ mod tests {
                 json!({ "type": "read_ok", "value": null }),
             ),
             (read, "read", 404, "", json!({ "type": "read_ok", "value": null })),
+            (write, "setup", 409, "", json!({ "type": "setup_ok" })),
             (write, "write", 204, "", json!({ "type": "write_ok" })),
         ] {
             assert_eq!(interpret(exchange, kind, status, text), expected, "{status} {text}");

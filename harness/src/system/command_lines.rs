@@ -261,6 +261,9 @@ impl System {
             http.0.insert(LOCAL_READ.to_owned(), exchange);
             client.features.push(LOCAL_READ.to_owned());
         }
+        if client.http.as_ref().is_some_and(|it| it.0.contains_key("setup")) {
+            client.features.push("setup".to_owned());
+        }
 
         if client.sql.is_some() || matches!(client.command, ClientCommand::Lines(_)) {
             if !client.features.is_empty() {
