@@ -105,14 +105,14 @@ fn concurrent_requests_overlap_and_get_the_variables_of_the_client() {
     let steps = "op_timeout = '5s'
         op = [{ client = 0, at = '0s', f = 'write', key = 'k', value = 7, node = 'n1' },
         { client = 1, at = '0s', f = 'write', key = 'k', value = 8, node = 'n1' },
-        { client = 0, at = '3s', f = 'read', key = 'k' }]";
+        { client = 0, at = '3s', f = 'read', key = 'k' }, { client = 0, at = '4s', f = 'read', key = 'k' }]";
     scene.file("race.toml", steps);
 
     let flags = format!("race.toml {REGISTER} --option victim=n1");
-    let Some(script) = export(&scene, &flags, "loses-concurrent") else { return };
+    let Some(script) = export(&scene, &flags, "wavers-after-a-race") else { return };
     assert!(std::fs::read_to_string(scene.path("bug.md")).unwrap().contains("ROUTE=tag"));
     expect(&scene, &script, "", 1);
-    expect(&scene, &script.replace("loses-concurrent", "none"), "", 0);
+    expect(&scene, &script.replace("wavers-after-a-race", "none"), "", 3);
 }
 
 #[test]

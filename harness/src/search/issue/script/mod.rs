@@ -94,6 +94,7 @@ impl Script {
             endings: BTreeMap::new(),
             mask: case.secrets.mask(),
             commands: 0,
+            cited_until: 0,
             has_concurrency: false,
             sql_probe: None,
             obstacles: obstacles.clone(),
@@ -188,6 +189,8 @@ struct Writer<'a> {
     commands: usize,
     /// Whether a request began before the previous one had ended.
     has_concurrency: bool,
+    /// When the last of the cited requests so far has ended.
+    cited_until: u64,
     /// Present for the SQL client: a read of its table.
     sql_probe: Option<String>,
     obstacles: BTreeSet<String>,
@@ -330,6 +333,16 @@ impl Writer<'_> {
             let code = self.code_of(&request) + "\n";
             self.endings.insert((request.until, number), code);
             return;
+        }
+
+        // If the finding rests on overlapping requests, other replies may only mean a missed race.
+        let is_cited = request.role == Role::Evidence
+            || matches!(&step.act, Act::Operation(op) if self.case.subject.cites(op));
+        if is_cited {
+            if step.time < self.cited_until {
+                self.obstacles.insert("the exact timing of overlapping requests".to_owned());
+            }
+            self.cited_until = self.cited_until.max(request.until);
         }
 
         // It may be waiting for the end of a fault.
