@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 use crate::own_networks::allows_with;
 use crate::scene::{Scene, check};
 
-const SYSTEM: &str = "name = 'shelf'
+pub const SYSTEM: &str = "name = 'shelf'
     command = ['{system_dir}/shelf', '{id}', '{data_dir}', '{options.trait}', '{options.victim}']
     ports.client = 7000
     defaults.nodes = 3
@@ -178,16 +178,4 @@ fn abandoned_connections_never_make_a_server_look_unavailable() {
     run("-Sn 512").expect(VALID);
     let done = run("-n 512").expect(results::exit_code::HARNESS_FAILURE);
     assert!(done.words().contains("many open files"), "{done}");
-}
-
-#[test]
-#[ignore = "second tier"]
-fn the_http_client_sends_its_setup() {
-    let Some(scene) = shelf("setup") else { return };
-    let setup = "setup = { method = 'PUT', path = '/kv/table', body = '1' }\n[api]";
-    let system = SYSTEM.replace("[api]", setup);
-    for system in [system.split("[api]").next().unwrap(), &system] {
-        scene.file("shelf.toml", system);
-        run(&scene, &format!("{REGISTER} --option victim=n1"), "needs-setup", VALID);
-    }
 }

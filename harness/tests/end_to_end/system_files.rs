@@ -5,6 +5,7 @@ use std::path::Path;
 use results::exit_code::{HARNESS_FAILURE, USAGE, VALID, VIOLATION};
 use serde_json::Value as Json;
 
+use crate::hangs;
 use crate::own_networks::{allows_with, raft};
 use crate::scene::{Scene, check, read_json, report_skip};
 
@@ -328,5 +329,39 @@ fn a_graceful_restart_sends_the_stop_signal() {
         let refused =
             scene.whitewater(&format!("run --system {system} --mode {mode}")).expect(USAGE);
         assert!(refused.words().contains("not one of SIGTERM"), "{refused}");
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_node_does_not_ignore_the_signals_that_the_harness_does() {
+    let scene = Scene::new("system-files-ignored-signals");
+    let system = scene.system("status", "grep", &["SigIgn", "/proc/self/status"]);
+    let mut shell = std::process::Command::new("sh");
+    shell.args(["-c", r#"trap '' HUP USR1 USR2 ALRM; exec "$0" "$@""#]);
+    let run = format!("run --system {system} --nodes 1 --out out");
+    shell.arg(crate::support::whitewater()).args(run.split_whitespace());
+    scene.spawn(shell, &run, &[]).finish().expect(USAGE);
+
+    // Only the standard signals count, since glibc's posix_spawn ignores its own two.
+    let log = read(&scene.path("out/latest"), "nodes/n1/log");
+    let ignored = u64::from_str_radix(log.split_whitespace().nth(1).unwrap(), 16).unwrap();
+    assert_eq!(ignored & 0x7fff_ffff, 0, "{log}");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn the_http_client_sends_its_setup() {
+    let Some(scene) = hangs::shelf("setup") else { return };
+    let setup = "setup = { method = 'PUT', path = '/kv/table', body = '1' }\n[api]";
+    let system = hangs::SYSTEM.replace("[api]", setup);
+    for system in [system.split("[api]").next().unwrap(), &system] {
+        scene.file("shelf.toml", system);
+        hangs::run(
+            &scene,
+            &format!("{} --option victim=n1", hangs::REGISTER),
+            "needs-setup",
+            VALID,
+        );
     }
 }
