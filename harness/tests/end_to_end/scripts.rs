@@ -36,7 +36,8 @@ pub fn expect(scene: &Scene, script: &str, secret: &str, code: u8) {
 #[ignore = "second tier"]
 fn a_divergence_recurs_only_with_the_faulty_server_and_its_secret() {
     let Some(scene) = shelf("script-state") else { return };
-    let Some(script) = export(&scene, &format!("{API} --env API_TOKEN={SECRET}"), "drops-tags")
+    let Some(script) =
+        export(&scene, &format!("{API} --clients 1 --env API_TOKEN={SECRET}"), "drops-tags")
     else {
         return;
     };
@@ -117,20 +118,17 @@ fn concurrent_requests_overlap_and_get_the_variables_of_the_client() {
 
 #[test]
 #[ignore = "second tier"]
-fn a_shrink_confirms_first_and_its_timeline_has_the_final_read() {
-    let Some(scene) = shelf("shrunk-timeline") else { return };
-    let steps = "op = [{ client = 0, at = '0s', f = 'write', key = 'k', value = 7 }]
-        fault = [{ kind = 'kill-all', at = '100ms', for = '100ms' }]";
+fn an_overlap_that_the_finding_does_not_cite_prevents_a_pass() {
+    let Some(scene) = shelf("script-overlap") else { return };
+    let steps = "disk = 'real'
+        op = [{ client = 0, at = '0s', f = 'read', key = 'a' }, { client = 1, at = '0s', f = 'read', key = 'a' },
+        { client = 0, at = '500ms', f = 'write', key = 'k', value = 7 }, { client = 0, at = '2s', f = 'read', key = 'k' }]
+        fault = [{ kind = 'kill-all', at = '1s', for = '100ms' }]";
     scene.file("lost.toml", steps);
-    run(
-        &scene,
-        &format!("lost.toml {REGISTER} --nodes 1 --option victim=all"),
-        "forgets",
-        VIOLATION,
-    );
 
-    let done = scene.whitewater("shrink out/latest --out small.toml --budget 20s").expect(VALID);
-    assert!(done.stdout.contains("ms  read k -> null"), "{done}");
-    let (_, later) = done.stderr.split_once("confirming the result").unwrap();
-    assert!(later.contains("fails under more seeds"), "{done}");
+    let flags = format!("lost.toml {REGISTER} --option victim=all");
+    let Some(script) = export(&scene, &flags, "forgets") else { return };
+    assert!(!script.contains("CANNOT BE DONE"), "{script}");
+    expect(&scene, &script, "", 1);
+    expect(&scene, &script.replace("forgets", "none"), "", 3);
 }

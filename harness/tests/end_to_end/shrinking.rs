@@ -1,10 +1,11 @@
-//! Shrinking in real time, and its interruption.
+//! Shrinking in real time, its timeline, and its interruption.
 
 use std::path::Path;
 
 use nix::sys::signal::{Signal, kill};
 use results::exit_code::{UNKNOWN, VALID, VIOLATION};
 
+use crate::hangs::{REGISTER, run, shelf};
 use crate::scene::Scene;
 use crate::support::wait_until;
 
@@ -76,4 +77,24 @@ fn a_failure_that_does_not_reproduce_is_reported_and_not_shrunk() {
     assert!(done.words().contains("violated again in 0 of"), "{done}");
     assert!(!Path::new(&run).join("shrunk.toml").exists());
     scene.wait_nothing_left();
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_shrink_confirms_first_and_its_timeline_has_the_final_read() {
+    let Some(scene) = shelf("shrunk-timeline") else { return };
+    let steps = "op = [{ client = 0, at = '0s', f = 'write', key = 'k', value = 7 }]
+        fault = [{ kind = 'kill-all', at = '100ms', for = '100ms' }]";
+    scene.file("lost.toml", steps);
+    run(
+        &scene,
+        &format!("lost.toml {REGISTER} --nodes 1 --option victim=all"),
+        "forgets",
+        VIOLATION,
+    );
+
+    let done = scene.whitewater("shrink out/latest --out small.toml --budget 20s").expect(VALID);
+    assert!(done.stdout.contains("ms  read k -> null"), "{done}");
+    let (_, later) = done.stderr.split_once("confirming the result").unwrap();
+    assert!(later.contains("fails under more seeds"), "{done}");
 }

@@ -359,8 +359,8 @@ impl Writer<'_> {
             self.code += &format!("{code} &\npending{number}=$!\n");
             if !overlaps {
                 self.code += "wait_if_sequential\n";
-                self.has_concurrency = true;
             }
+            self.has_concurrency |= is_concurrent;
             self.endings
                 .insert((request.until, number), format!("wait \"$pending{number}\"\n{saving}"));
         } else {

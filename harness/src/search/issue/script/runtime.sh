@@ -292,7 +292,7 @@ conclude() {
   [ ! -e "$work/outage" ] || finish 1 "REPRODUCED: the last request has not succeeded for $patience s"
   if [ -e "$work/differs" ]; then
     [ -z "${is_partial:-}" ] || finish 3 "UNDECIDED: not reproduced, but see the top of this script"
-    [ "$order" = "${orders[-1]}" ] || finish 3 "UNDECIDED: not reproduced without the overlap of requests"
+    [ "${orders[*]}" = sequential ] || finish 3 "UNDECIDED: not reproduced, but requests overlapped, and their race may have been missed"
     finish 0 "NOT REPRODUCED: these steps did not give the recorded failure"
   fi
   [ ! -e "$work/same" ] || finish 1 "REPRODUCED: the replies show the recorded failure"
