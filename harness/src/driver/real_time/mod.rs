@@ -202,6 +202,10 @@ impl RealTime {
             }
         }
 
+        if let Some(why) = self.descriptors.take_shortage() {
+            self.ending = Some(Ending::HarnessFailed(why));
+        }
+
         stalls.tick(true);
         if stalls.is_any() {
             self.records.write(|recorder| recorder.update(|manifest| stalls.note(manifest)));
