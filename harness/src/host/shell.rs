@@ -42,11 +42,15 @@ pub fn pipeline(argv: &[String], input: &str) -> String {
     format!("printf '{format}' {input} | {line}")
 }
 
-/// The command that makes an HTTP request.
 /// A header's value may be a credential, so only those of content negotiation are shown.
+pub fn is_hidden(header: &str) -> bool {
+    !["content-type", "accept"].contains(&&*header.to_lowercase())
+}
+
+/// The command that makes an HTTP request.
 pub fn curl(method: &str, url: &str, headers: &BTreeMap<String, String>, body: &str) -> String {
     let line = |(name, value): (&String, &String)| {
-        let is_public = ["content-type", "accept"].contains(&&*name.to_lowercase());
+        let is_public = !is_hidden(name);
         let scheme = SCHEMES.iter().find(|it| value.starts_with(*it)).unwrap_or(&"");
         if is_public { format!("{name}: {value}") } else { format!("{name}: {scheme}VALUE") }
     };

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use results::exit_code::{VALID, VIOLATION};
 
-use crate::hangs::{API, REGISTER, run, shelf};
+use crate::hangs::{API, REGISTER, SYSTEM, run, shelf};
 use crate::own_networks::allows_with;
 use crate::scene::Scene;
 
@@ -131,4 +131,27 @@ fn an_overlap_that_the_finding_does_not_cite_prevents_a_pass() {
     assert!(!script.contains("CANNOT BE DONE"), "{script}");
     expect(&scene, &script, "", 1);
     expect(&scene, &script.replace("forgets", "none"), "", 3);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn the_setup_goes_to_the_server_in_use_and_a_header_with_two_values_is_undecided() {
+    let Some(scene) = shelf("script-setup") else { return };
+    let steps = "disk = 'real'
+        op = [{ client = 1, at = '0s', f = 'write', key = 'k', value = 7 }, { client = 2, at = '2s', f = 'read', key = 'k' }]
+        fault = [{ kind = 'kill-all', at = '1s', for = '100ms' }]";
+    let flags = format!("{} {REGISTER} --option victim=all", scene.file("lost.toml", steps));
+    let setup = "setup = { method = 'PUT', path = '/setup/it', refused = [409] }\n[api]";
+    let system = SYSTEM.replace("[api]", setup);
+
+    scene.file("shelf.toml", &system);
+    let Some(script) = export(&scene, &flags, "forgets") else { return };
+    assert!(script.contains("send until n2"), "{script}");
+    expect(&scene, &script, "", 1);
+
+    let system = system.replace("'GET',", "'GET', headers.Api-Token = 'a',");
+    scene.file("shelf.toml", system.replace("'PUT',", "'PUT', headers.Api-Token = 'b',"));
+    let script = export(&scene, &flags, "forgets").unwrap();
+    assert!(script.contains("several values of the header api-token"), "{script}");
+    expect(&scene, &script.replace("forgets", "none"), "a", 3);
 }

@@ -46,6 +46,23 @@ fn rounds_find_write_skew_and_its_script_tells_the_levels_apart() {
 
 #[test]
 #[ignore = "second tier"]
+fn a_script_whose_statements_race_cannot_pass() {
+    let Some(scene) = postgres("sql-race") else { return };
+    scene.file("db.toml", POSTGRES);
+    let skew = r#"op = [
+        { client = 0, at = '0s', f = 'txn', value_json = '[["r", "x", null], ["append", "y", 1]]' },
+        { client = 1, at = '0s', f = 'txn', value_json = '[["r", "y", null], ["append", "x", 2]]' }]"#;
+    let flags = "--option isolation=repeatable-read --consistency serializable";
+    scene.whitewater(&format!("{RUN} {flags} {}", scene.file("skew.toml", skew))).expect(VIOLATION);
+
+    scene.whitewater("export out/latest --format issue --budget 0s --out bug.md").expect(VALID);
+    let script = std::fs::read_to_string(scene.path("bug.sh")).unwrap();
+    assert!(script.contains("the exact timing of overlapping requests"), "{script}");
+    crate::scripts::expect(&scene, &script.replace("REPEATABLE READ", "SERIALIZABLE"), "", 3);
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_connection_that_is_lost_after_its_commit_accuses_nobody() {
     let Some(scene) = postgres("sql-lost") else { return };
     let commit =

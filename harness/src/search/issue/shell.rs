@@ -1,6 +1,6 @@
 //! Operations as shell commands, for the clients that a system file describes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use results::RunDir;
 use results::timeline::Op;
@@ -10,7 +10,7 @@ use crate::host::shell;
 use crate::manifest::{Manifest, Start};
 use crate::programs::request_loop::fill;
 use crate::system::Exchange;
-use crate::system::api::{FENCE, Tool};
+use crate::system::api::{FENCE, SETUP, Tool};
 
 /// Stands for the node that a script selects. Its properties are then `{{NAME}}`.
 pub(super) const ANY_NODE: &str = "{{node}}";
@@ -157,6 +157,22 @@ impl Client {
         let request =
             json!({ "key": op.invoked["key"], "value": value, "from": value[0], "to": value[1] });
         self.line_of(kind, &request, node)
+    }
+
+    /// The headers whose hidden values differ among the setup and these operations.
+    pub(super) fn ambiguous_headers(&self, ops: &[Op]) -> BTreeSet<String> {
+        let kinds = ops.iter().filter_map(|it| it.invoked["f"].as_str()).chain([SETUP]);
+        let tables =
+            kinds.filter_map(|it| self.get(&["client", "http", it, "headers"])?.as_table());
+
+        let (mut first, mut ambiguous) = (BTreeMap::new(), BTreeSet::new());
+        for (name, value) in tables.flatten() {
+            let name = name.to_lowercase();
+            if shell::is_hidden(&name) && *first.entry(name.clone()).or_insert(value) != value {
+                ambiguous.insert(name);
+            }
+        }
+        ambiguous
     }
 
     pub(super) fn line_of(&self, kind: &str, request: &Json, node: &str) -> Option<String> {

@@ -82,8 +82,15 @@ pub(super) fn gather(
         let setup = client
             .as_ref()
             .and_then(|it| it.line_of(api::SETUP, &().into(), manifest.nodes.first()?.as_str()));
+        let is_http = client.as_ref().is_some_and(|it| it.get(&["client", "http"]).is_some());
+        let repeats = is_http && manifest.nodes.len() > 1;
+        let others = if repeats { ", and likewise for the other servers" } else { "" };
         steps.extend(setup.map(|it| {
-            Step::new(0, format!("Once the servers are up, run {}.", code(&it)), Act::Setup(it))
+            Step::new(
+                0,
+                format!("Once the servers are up, run {}{others}.", code(&it)),
+                Act::Setup(it),
+            )
         }));
         steps.extend(ops.iter().map(|it| of_operation(it, client.as_ref())));
     }

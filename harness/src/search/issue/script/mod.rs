@@ -38,6 +38,7 @@ const OWN_FENCE: u64 = FIRST_FENCE + 90_000;
 const PAUSE_MAX_MS: u64 = 60_000;
 const PATIENCE_MIN_S: u64 = 20;
 const TITLE_CHARS: usize = 300;
+const RACE: &str = "the exact timing of overlapping requests";
 /// It also tells a script from a user's own file.
 const USAGE: &str = "\
 # whitewater wrote this script, which does not need it. It needs Linux with user namespaces, bash 5,
@@ -239,6 +240,11 @@ impl Writer<'_> {
             }
         }
 
+        // A hidden header becomes one variable.
+        for name in client.map(|it| it.ambiguous_headers(&self.steps.ops)).unwrap_or_default() {
+            self.lose(&format!("several values of the header {name}"));
+        }
+
         if manifest.has_images() {
             self.lose("the files and variables of container images");
         }
@@ -314,7 +320,10 @@ impl Writer<'_> {
                 ));
             }
             Act::Read { field, side } => return self.read(field, *side),
-            Act::Setup(line) => Some(Request::new(Some(line.clone()), Role::Until, "n1")),
+            Act::Setup(line) => {
+                let requests = self.requests.of_setup(line, &self.servers());
+                return requests.iter().for_each(|it| self.send(it));
+            }
             Act::Sql(statement) => return self.take_statement(statement, number),
             Act::Call(call) if call.shell.is_none() && self.sql_probe.is_some() => {
                 return self.insist(call.node.as_str(), &call.request);
@@ -340,7 +349,7 @@ impl Writer<'_> {
             || matches!(&step.act, Act::Operation(op) if self.case.subject.cites(op));
         if is_cited {
             if step.time < self.cited_until {
-                self.obstacles.insert("the exact timing of overlapping requests".to_owned());
+                self.obstacles.insert(RACE.to_owned());
             }
             self.cited_until = self.cited_until.max(request.until);
         }
@@ -476,7 +485,7 @@ impl Writer<'_> {
             "No reply or exit shows this failure, so the script only takes the steps.".into()
         }));
         notes.extend(self.has_concurrency.then(|| {
-            "Some requests overlapped. Each try sends them in sequence, and then anew with that overlap.".into()
+            "Some requests overlapped, so it never exits with 0. Each try sends them in sequence, and then anew with that overlap.".into()
         }));
         notes.push(format!(
             "It takes these from the current directory or PATH: {}.",

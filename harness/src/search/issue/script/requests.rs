@@ -231,6 +231,23 @@ impl Requests<'_> {
         Some(request)
     }
 
+    /// A command line's setup must succeed once. That of `[client.http]` goes to each server.
+    pub fn of_setup(&self, line: &str, servers: &[String]) -> Vec<Request> {
+        let path = ["client", "http", SETUP];
+        let Some(client) = self.client.filter(|it| it.get(&path).is_some()) else {
+            return vec![Request::new(Some(line.to_owned()), Role::Until, "n1")];
+        };
+
+        // A refusal means "already exists". The runtime takes `missing` for a success.
+        let signs =
+            self.signs(&path).replace("missing=", "absent=").replace("refused=", "missing=");
+        let at = |node: &String| Request {
+            settings: signs.clone(),
+            ..Request::new(client.line_of(SETUP, &Json::Null, node), Role::Until, node)
+        };
+        servers.iter().map(at).collect()
+    }
+
     /// What a read of this key can return.
     fn values_of(&self, read: &Op) -> BTreeSet<String> {
         let own = self.ops.iter().filter(|it| it.invoked["key"] == read.invoked["key"]);

@@ -3,7 +3,7 @@
 use results::calls::ApiCall;
 
 use super::requests::{Symptom, assignment};
-use super::{Writer, function, words};
+use super::{RACE, Writer, function, words};
 use crate::manifest::Start;
 use crate::search::issue::sql::{is_read, spec};
 use crate::search::issue::step::{Act, SqlStep};
@@ -12,6 +12,8 @@ use crate::system::sql::Statement;
 
 /// The variables that the tools read.
 const PREFIXES: [&str; 3] = ["PG", "MYSQL", "MARIADB"];
+/// A statement without a reply after this time is waiting in the server.
+const ROUND_TRIP_NS: u64 = 2_000_000;
 
 impl Writer<'_> {
     /// Defines how to connect. Returns a read that shows whether a node has the table.
@@ -77,6 +79,13 @@ impl Writer<'_> {
         let later = &self.steps.all[number..];
         if later.first().is_some_and(|it| it.time < *time) {
             self.code += "sleep 0.01\n";
+        }
+
+        // A script can wait until a statement has blocked, but cannot repeat a race within a round trip.
+        let settled = (*time).min(statement.call.time + ROUND_TRIP_NS);
+        let mut meanwhile = later.iter().take_while(|it| it.time < settled);
+        if meanwhile.any(|it| matches!(it.act, Act::Sql(_))) {
+            self.obstacles.insert(RACE.to_owned());
         }
 
         let recorded = result.clone().unwrap_or_else(|error| format!("FAILED: {error}"));
