@@ -318,7 +318,8 @@ mod tests {
     /// The exit code of a script whose only request runs this command.
     fn verdict(command: &str, step: &str) -> Option<i32> {
         let (functions, _) = include_str!("runtime.sh").split_once("# All processes").unwrap();
-        let setup = "patience=-1 nodes=(n1) refused=mismatch; touch \"$work/served\"";
+        let setup =
+            "patience=-1 orders=(sequential) nodes=(n1) refused=mismatch; touch \"$work/served\"";
         let script = format!("{functions}{setup}\nrequest() {{ {command}; }}\n{step}\nconclude");
 
         let (work, mut bash) = (tempfile::tempdir().unwrap(), std::process::Command::new("bash"));
