@@ -18,7 +18,7 @@ use super::outcome::{Confirmation, Shrunk, checkpoint, confirm_once};
 use super::passes::reduce;
 use super::seed_search::{self, SmallRunSearch, first_failing_seed};
 use super::shrinker::{Oracle, Progress, Shrinker};
-use super::{cuts, explicit, robust};
+use super::{cuts, explicit, robust, spacing};
 use crate::judge::finding::Finding;
 use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
@@ -153,7 +153,8 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     };
     // The bug report needs this run, so it precedes everything optional.
     step("confirming the result");
-    let mut first = confirm_or_fall_back(job, &clock, &mut reduced);
+    let mut first = confirm_spaced(job, &clock, &mut reduced)
+        .unwrap_or_else(|| confirm_or_fall_back(job, &clock, &mut reduced));
 
     step("looking for a form that fails under more seeds");
     let until = robust_until(job.began.elapsed(), clock.limit);
@@ -363,6 +364,21 @@ fn minimise(job: &Job<'_>, clock: &Clock<'_>, start: Start) -> Reduced {
     );
     larger.sort_by_cached_key(|it| Reverse(size_key(it)));
     Reduced { smallest, larger, check, runs, is_minimal }
+}
+
+/// Replaces the result by its [`spacing::spaced`] form, if that fails too.
+fn confirm_spaced(job: &Job<'_>, clock: &Clock<'_>, reduced: &mut Reduced) -> Option<Confirmation> {
+    let spaced = spacing::spaced(&reduced.smallest)?;
+
+    // If it passes, the result itself still needs its run.
+    let until = (job.began.elapsed() + clock.limit) / 2;
+    let is_late = || clock.is_past(until);
+    let launcher = Launcher { should_stop: &is_late, ..job.launcher };
+    let confirmation = confirm_once(&launcher, &spaced, &reduced.check, detail(job));
+    confirmation.violated.as_ref()?;
+
+    reduced.smallest = spaced;
+    Some(confirmation)
 }
 
 fn confirm_or_fall_back(job: &Job<'_>, clock: &Clock<'_>, reduced: &mut Reduced) -> Confirmation {

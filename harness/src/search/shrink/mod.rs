@@ -16,7 +16,7 @@
 //!    so that removing one of them does not redraw the others. [`cuts`] keep what its finding suggests.
 //! 2. [`passes`] remove faults, operations, nodes and time until a fixed point. The [`shrinker`]
 //!    tests their candidates in parallel, with a deterministic or a statistical oracle.
-//! 3. A confirmation run records the result's timeline ([`outcome`]).
+//! 3. A confirmation run records the result's timeline ([`outcome`]). It first tries [`spacing`].
 //! 4. [`robust`] prefers a result that fails under many seeds, and so on other builds. Further runs
 //!    measure its failure rate.
 //!
@@ -34,6 +34,7 @@ mod real_time;
 mod robust;
 mod seed_search;
 mod shrinker;
+mod spacing;
 #[cfg(test)]
 mod tests;
 

@@ -155,6 +155,10 @@ pub fn round_times(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
         }
         candidate
     };
-    let candidates = vec![rounded(50), rounded(10), rounded(1)];
+
+    // A coarser unit would make the statements of different transactions simultaneous.
+    let has_statements = best.op.iter().any(|it| !it.statements.is_empty());
+    let units = [50, 10, 1].into_iter().filter(|unit| *unit == 1 || !has_statements);
+    let candidates = units.map(rounded).collect();
     shrinker.improve(best, candidates)
 }
