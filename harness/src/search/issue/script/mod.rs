@@ -6,6 +6,7 @@
 
 mod cluster;
 mod faults;
+mod race;
 mod requests;
 mod sql;
 mod variables;

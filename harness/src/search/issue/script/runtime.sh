@@ -19,6 +19,7 @@ need() { # name [original-path]
   for path in "$origin/$1" "$(type -P "${1##*/}")" "${2:-}"; do
     [ -f "$path" ] || [[ $path == "${2:-}" && -d $path ]] || continue
     echo "using $path"
+    [[ ! -e ${2:-} || $path -ef $2 ]] || echo "  in place of the recorded $2"
     mkdir -p "$(dirname "$files/$1")"
     ln -s "$(realpath -s "$path")" "$files/$1"
     return

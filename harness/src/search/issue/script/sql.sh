@@ -66,7 +66,9 @@ sql_expect() { # role session recorded-reply
   [ -z "$3$reply" ] || printf '%s recorded: %.2000s\n%s got:      %.2000s\n' "$2" "$3" "$2" "$reply" | tr -d '\000-\010\013-\037'
   [ "$1" != any ] || return 0
 
-  if [[ $reply == FAILED:* && ! $reply =~ $conflict ]]; then
+  if [[ $reply == 'FAILED:  (no reply)' ]]; then
+    stray "session $2 got no reply; it may be waiting for a lock"
+  elif [[ $reply == FAILED:* && ! $reply =~ $conflict ]]; then
     stray "session $2 has an error that is no conflict"
   elif [[ $reply == "$3" || ($reply == FAILED:* && $3 == FAILED:*) ]]; then
     compare "$1" "" "" && return
