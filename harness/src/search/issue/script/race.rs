@@ -7,7 +7,7 @@ use results::calls::ApiCall;
 
 use crate::search::issue::sql::is_read;
 use crate::search::issue::step::{Act, Step};
-use crate::system::sql::Statement::{Commit, Rollback};
+use crate::system::sql::Statement::{Commit, Insert, Rollback, Upsert};
 
 /// A statement may need this long to reach the lock that it waits for.
 const ROUND_TRIP_NS: u64 = 2_000_000;
@@ -30,9 +30,13 @@ pub fn is_race(earlier: &[Step], call: &ApiCall, later: &[Step]) -> bool {
         // A rollback reads nothing and publishes nothing.
         has_rival |= other.call.name != Rollback.name();
 
-        // In a deadlock, the wait ends with an error on either side.
-        let ends_wait = ends_transaction(&other.call) || has_failed(call);
-        has_waited |= ends_wait && blocks(&other.session, call, earlier);
+        if ends_transaction(&other.call) && blocks(&other.session, call, earlier) {
+            // This may be a deadlock, whose victim depends on a timer.
+            if has_failed(&other.call) {
+                return true;
+            }
+            has_waited = true;
+        }
     }
 
     has_rival && !has_waited
@@ -50,7 +54,13 @@ fn blocks(session: &str, call: &ApiCall, earlier: &[Step]) -> bool {
         _ => None,
     });
     let mut open = own.take_while(|it| !ends_transaction(it));
-    open.any(|it| !is_read(it) && it.key == call.key && it.node == call.node)
+    open.any(|it| has_locked(it) && it.key == call.key && it.node == call.node)
+}
+
+/// An update or a locking read may have found no row.
+fn has_locked(call: &ApiCall) -> bool {
+    let has_row = matches!(call.results.first(), Some((_, Ok(rows))) if !rows.is_empty());
+    call.name == Insert.name() || call.name == Upsert.name() || has_row && !is_read(call)
 }
 
 fn ends_transaction(call: &ApiCall) -> bool {
@@ -72,10 +82,10 @@ mod tests {
             let words = Vec::from_iter(text.split(' '));
             let [time, end] = [2, 3].map(|at| words[at].parse::<u64>().unwrap() * 1_000_000);
             let node = if words[0] == "Remote" { "n2" } else { "n1" };
+            let rows = if text.ends_with("absent") { "" } else { "1" };
             let line = serde_json::json!({"id": 1, "time": time, "node": node, "call": words[1], "key": words.get(4)});
             let mut call: ApiCall = serde_json::from_value(line).unwrap();
-            call.results
-                .push((end, words.get(5).map_or(Ok(String::new()), |it| Err((*it).into()))));
+            call.results.push((end, words.get(5).map_or(Ok(rows.into()), |it| Err((*it).into()))));
 
             let statement = SqlStep {
                 call,
@@ -110,6 +120,9 @@ mod tests {
             "B upsert 0 1 x, B commit 2 3, A upsert 5 20 x, B commit 10 19",
             "Remote upsert 0 1 x, A upsert 5 20 x, Remote commit 10 19",
             "A upsert 5 20 x error, B read 10 11 x",
+            "B update 0 1 absent, A upsert 5 20 absent, B commit 10 19",
+            "A upsert 0 1 y, B upsert 2 3 x, A upsert 5 20 x, B upsert 10 19 y error",
+            "A upsert 0 1 y, B upsert 2 3 x, A upsert 5 20 x error, B upsert 10 21 y",
         ] {
             assert!(has_race(&steps(text)), "{text}");
         }
@@ -129,8 +142,6 @@ mod tests {
             "B upsert 0 1 x, A upsert 5 20 x, C read 8 9 x, B commit 10 19",
             "B lock 0 1 x, A lock 5 20 x, C read 8 9 x, B rollback 18 19",
             "B insert 0 1 x, A insert 5 18 x error, B commit 10 20, A rollback 19 20",
-            "A upsert 0 1 y, B upsert 2 3 x, A upsert 5 20 x, B upsert 10 19 y error",
-            "A upsert 0 1 y, B upsert 2 3 x, A upsert 5 20 x error, B upsert 10 21 y",
         ] {
             assert!(!has_race(&steps(text)), "{text}");
         }
