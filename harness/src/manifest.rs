@@ -223,6 +223,12 @@ pub struct Internal {
     /// Whether faults take the leader from events if nodes have no `status`; see [`Quirks`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows_elections: bool,
+    /// Whether a blocked link drops ACKs, and a process fault reaches orphans; see [`Quirks`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub drops_acks: bool,
+    /// From the heal of each real-time partition until TCP had retransmitted, if a check needs it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub backoffs: Vec<std::ops::Range<u64>>,
     /// Whether a fault on the leader was due while nothing had named a leader.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub guessed_leader: bool,
@@ -232,7 +238,7 @@ pub struct Internal {
     /// The assertions in the Python sources of each node, and of the client program.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub catalogues: BTreeMap<NodeId, Catalogue>,
-    /// The parts of a project that the run does not test.
+    /// The parts of a project, or the effects of faults, that the run does not test.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub untested_parts: Vec<String>,
     /// The nodes' Go programs whose runtime the tracer did not recognise.

@@ -19,7 +19,7 @@ use protocol::launch::{LAUNCH_FORMAT, NodeConfig, Timing};
 use tokio::sync::mpsc::Receiver;
 use whitewater::host::guardian::{
     ExitStatus, Exited, Guardian, GuardianCommand, GuardianError, GuardianEvent, Mode, NodeSignal,
-    Options, StartNode, process_table,
+    Options, Process, StartNode, descendants_of, process_table,
 };
 
 use support::{MARK, WAIT_TIMEOUT, example, marked, wait_until, whitewater};
@@ -312,20 +312,63 @@ async fn a_daemon_of_a_node_dies_with_it() {
 }
 
 #[tokio::test]
-async fn a_process_that_hides_its_origin_is_killed_at_the_end() {
+async fn every_signal_reaches_an_orphan_with_its_own_session_and_environment() {
+    let daemon = "trap 'echo terminated; exit' TERM; echo detached; while :; do sleep 1; done";
+    let script = format!("(env -i setsid sh -c \"{daemon}\" &); trap '' TERM; exec sleep 1000");
     for mode in MODES {
         let Some(mut scene) = Scene::new("hides", mode).await else { continue };
-        scene.start(scene.sandbox.misbehaving(0, "hides")).await;
-        scene.sandbox.wait_listening(1);
-        wait_until("the hidden process runs", || scene.sandbox.hidden_runs());
+        let start = scene.sandbox.start("n1", 0, Path::new("/bin/sh"), &["-c", &script]);
+        let main = scene.start(start.clone()).await;
+        wait_until("the daemon runs", || scene.sandbox.log().contains("detached"));
+        let reaper = Process::read(main).unwrap().parent;
+        let all = || descendants_of(reaper).into_iter().filter(Process::is_alive);
+
+        scene.signal(0, NodeSignal::Stop);
+        assert!(matches!(scene.next().await, GuardianEvent::Stopped { descendants: 1.., .. }));
+        assert!(all().all(|it| matches!(it.state, 'T' | 'D')), "{mode}");
+        scene.signal(0, NodeSignal::Continue);
+        assert!(matches!(scene.next().await, GuardianEvent::Continued { .. }));
+        assert!(all().all(|it| it.state != 'T'), "{mode}");
+
+        let before = Vec::from_iter(all());
         scene.signal(0, NodeSignal::Kill);
-        assert!(scene.exited().await.by_us);
-        let Scene { guardian, mut events, sandbox } = scene;
-        guardian.send(GuardianCommand::Shutdown).unwrap();
-        let event = next(&mut events).await;
-        assert_eq!(event, GuardianEvent::Finished { orphans_killed: 1 }, "{mode}");
-        assert!(!sandbox.hidden_runs(), "{mode}");
+        let exited = scene.exited().await;
+        assert!(exited.by_us && exited.descendants_killed > 0, "{mode}: {exited:?}");
+        assert!(before.iter().all(|it| Process::read(it.pid).is_none()), "{mode}");
+
+        scene.start(StartNode { incarnation: 1, ..start }).await;
+        wait_until("the daemon runs", || scene.sandbox.log().matches("detached").count() == 2);
+        scene.signal(1, NodeSignal::Terminate);
+        // Commands are written only while this task waits for an event.
+        scene.signal(1, NodeSignal::Continue);
+        scene.next().await;
+        wait_until("the daemon has the signal", || scene.sandbox.log().contains("terminated"));
+        let last = scene.finish().await;
+        assert_eq!(last.last(), Some(&GuardianEvent::Finished { orphans_killed: 0 }), "{mode}");
     }
+}
+
+#[tokio::test]
+async fn a_parent_never_sees_its_child_paused() {
+    // Like su(1), this parent would react to a stopped child.
+    let script = "import os, time\n\
+                  if not os.fork(): time.sleep(1000)\n\
+                  print('waiting', flush=True); os.waitpid(-1, os.WUNTRACED)";
+    if Command::new("python3").arg("--version").output().is_err() {
+        let _ = writeln!(std::io::stderr(), "SKIPPED a parent that waits: there is no python3");
+        return;
+    }
+    let Some(mut scene) = Scene::new("su", Mode::Subreaper).await else { return };
+    scene.start(scene.sandbox.start("n1", 0, Path::new("python3"), &["-c", script])).await;
+    wait_until("the parent waits", || scene.sandbox.log().contains("waiting"));
+
+    for _ in 0..20 {
+        scene.signal(0, NodeSignal::Stop);
+        assert!(matches!(scene.next().await, GuardianEvent::Stopped { by_us: true, .. }));
+        scene.signal(0, NodeSignal::Continue);
+        assert!(matches!(scene.next().await, GuardianEvent::Continued { by_us: true, .. }));
+    }
+    scene.finish().await;
 }
 
 #[tokio::test]
@@ -570,6 +613,20 @@ fn nothing_outlives_a_killed_guardian() {
         kill_the_guardian("guardian-killed", mode, false);
     }
     kill_the_guardian("outer-killed", Mode::Namespace, true);
+}
+
+#[test]
+fn nothing_outlives_a_harness_and_a_guardian_that_are_killed_together() {
+    let Some((mut host, guardian_pid)) = Host::new(Mode::Subreaper) else { return };
+    let sandbox = Sandbox::new("both-killed", Mode::Subreaper);
+    host.start_stopped(&sandbox);
+
+    // Neither may clean up after the other.
+    kill(Pid::from_raw(guardian_pid), Signal::SIGSTOP).unwrap();
+    host.child.kill().unwrap();
+    host.child.wait().unwrap();
+    kill(Pid::from_raw(guardian_pid), Signal::SIGKILL).unwrap();
+    sandbox.wait_nothing_left();
 }
 
 #[test]

@@ -128,6 +128,7 @@ impl Launcher {
 
                 let command = self.own_command(runner::SUBCOMMAND, &folder.join(&path));
                 let supervision = supervisor::Spec {
+                    has_subreapers: false,
                     user: Some(container.user),
                     init: Vec::new(),
                     processes: vec![supervisor::Process {

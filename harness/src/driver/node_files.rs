@@ -359,6 +359,8 @@ impl Launcher {
                 let directory = folder.join(supervisor::DIRECTORY).display().to_string();
                 argv =
                     vec![fill("{whitewater}", &places)?, supervisor::SUBCOMMAND.into(), directory];
+            } else if Path::new(&argv[0]).is_relative() {
+                argv = places.relocation.anchored(argv);
             }
         }
 
@@ -438,6 +440,7 @@ impl Launcher {
         let init = init.collect::<Result<_, _>>()?;
         Ok(supervisor::Spec {
             user: None,
+            has_subreapers: processes.len() > 1 && !self.quirks.spared_orphans,
             init,
             processes,
             is_traced: false,

@@ -55,6 +55,10 @@ pub struct Quirks {
     pub faulted_switches: bool,
     /// A scripted link fault without `links` prefers its first target, and ignores the others.
     pub loose_targets: bool,
+    /// Under the tracer, a delivered segment is acknowledged even if the reverse link is blocked.
+    pub unblockable_acks: bool,
+    /// Under the tracer, a fault on one of a node's processes misses its orphaned descendants.
+    pub spared_orphans: bool,
 }
 
 impl Manifest {
@@ -83,6 +87,8 @@ impl Manifest {
             no_elections: !self.internal.follows_elections,
             faulted_switches: !self.internal.follows_elections,
             loose_targets: !self.internal.follows_elections,
+            unblockable_acks: is_lockstep && !self.internal.drops_acks,
+            spared_orphans: is_lockstep && !self.internal.drops_acks,
         }
     }
 

@@ -82,6 +82,7 @@ impl Prepared {
                 && (is_elsewhere
                     || self.quirks.shared_streams
                     || self.quirks.even_yields
+                    || self.quirks.unblockable_acks
                     || self.quirks.busy_polls
                     || self.quirks.no_node_surveys);
         (!is_old).then_some(crate::host::release::SCHEDULE)

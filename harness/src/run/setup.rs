@@ -228,6 +228,7 @@ impl Prepared {
         manifest.internal.keys_draws = !self.quirks.shared_streams;
         manifest.internal.staggers_yields = !self.quirks.even_yields;
         manifest.internal.follows_elections = !self.quirks.no_elections;
+        manifest.internal.drops_acks = !self.quirks.unblockable_acks;
         manifest.internal.catalogues = self.catalogues();
         manifest.internal.untested_parts = self.untested_parts();
         manifest.internal.silences = (!self.quirks.no_silences).then(Default::default);

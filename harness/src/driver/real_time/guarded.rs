@@ -59,6 +59,15 @@ impl RealTime {
                 tracing::warn!(%node, "a process of the node reads clocks that cannot be set");
                 None
             }
+            GuardianEvent::Exited(exited) if exited.descendants_lingering > 0 => {
+                // Such an exit is no evidence of a kill, and the node cannot be restarted.
+                self.ending = Some(Ending::HarnessFailed(format!(
+                    "a process of {} outlived SIGKILL: it belongs to another user, or is in \
+                     uninterruptible sleep",
+                    exited.node
+                )));
+                None
+            }
             GuardianEvent::Exited(exited) => Some(self.exited(exited)),
             GuardianEvent::SignalFailed { node, signal, why, .. } => {
                 // A node that has just exited cannot be signalled; its exit is reported as well.

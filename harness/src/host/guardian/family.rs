@@ -1,81 +1,84 @@
-//! Finds and signals all descendants of a node.
+//! Signals all descendants of a process. For a node, that process is its reaper.
 //!
-//! A descendant is recognised by its parent chain, or by its session or process group (the node
-//! leads both). An orphan that has left both is recognised by [`NODE_VARIABLE`] in its environment.
+//! Errors of single signals are ignored. Callers confirm the effect instead.
 
-use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use super::NODE_VARIABLE;
-use super::process::{Process, add_descendants, process_table};
+use super::process::{Process, descendants_of};
 
-/// A pid and its start time in clock ticks since boot. The pair stays unique when pids are reused.
-pub(super) type ProcessId = (i32, u64);
-
-/// The limit on rescans for descendants that were forked while a signal was being sent. A killed or
-/// stopped process cannot fork, so two or three rounds suffice in practice.
+/// The limit on rescans for processes that were forked while a signal was being sent. A stopped
+/// process cannot fork, so two or three rounds suffice in practice.
 const ROUNDS_MAX: usize = 100;
 
-/// The attributes by which a node's descendants are recognised.
-pub(super) struct Family<'a> {
-    /// The node's main process.
-    pub(super) main: i32,
-    /// After the main process is reaped, its pid no longer identifies a parent. As a session or
-    /// process group id, it stays reserved while any member lives.
-    pub(super) main_is_unreaped: bool,
-    /// The node's value of [`NODE_VARIABLE`].
-    pub(super) tag: &'a str,
-    /// The guardian's pid. Orphans are reparented to it.
-    pub(super) guardian: i32,
-    /// The main processes of all nodes. They never count as descendants.
-    pub(super) mains: &'a BTreeSet<i32>,
+/// How long the stop of a tree waits for its parents in all.
+const PARENTS_TIMEOUT: Duration = Duration::from_millis(20);
+const PARENT_POLL: Duration = Duration::from_micros(100);
+
+/// The living descendants, parents first.
+pub(super) fn living(ancestor: i32) -> Vec<Process> {
+    descendants_of(ancestor).into_iter().filter(Process::is_alive).collect()
 }
 
-impl Family<'_> {
-    /// Signals all living descendants, and returns those that were signalled.
-    pub(super) fn signal(&self, signal: Signal) -> BTreeSet<ProcessId> {
-        let mut sent = BTreeSet::new();
-        for _ in 0..ROUNDS_MAX {
-            let mut is_new = false;
-            for process in self.descendants() {
-                let id = (process.pid, process.start_ticks);
-                // An error is ignored: later scans find the process again.
-                if !sent.contains(&id) && process.signal(signal).unwrap_or(false) {
-                    is_new |= sent.insert(id);
-                }
-            }
-            if !is_new {
-                break;
+/// Sends a stop signal once. It spares the processes that a shutdown starts in response.
+pub(super) fn terminate(ancestor: i32, signal: Signal) {
+    for process in living(ancestor) {
+        let _ = process.signal(signal);
+    }
+}
+
+/// Sends SIGSTOP, and returns the processes that it was sent to.
+pub(super) fn stop(ancestor: i32) -> Vec<Process> {
+    stop_all(|| living(ancestor))
+}
+
+/// Sends SIGCONT, children first: a parent such as su(1) stops itself if it sees a stopped child.
+pub(super) fn resume(ancestor: i32) {
+    for process in living(ancestor).iter().rev() {
+        let _ = process.signal(Signal::CONT);
+    }
+}
+
+/// Sends SIGKILL, and returns the processes that it was sent to.
+pub(super) fn kill(ancestor: i32) -> Vec<Process> {
+    kill_all(|| living(ancestor))
+}
+
+/// Kills a child process and all its descendants.
+pub fn kill_tree(pid: i32) {
+    kill_all(|| {
+        Process::read(pid).filter(Process::is_alive).into_iter().chain(living(pid)).collect()
+    });
+}
+
+fn kill_all(scan: impl Fn() -> Vec<Process>) -> Vec<Process> {
+    // Stop all processes first, so that none can fork or react to another's death.
+    let mut victims = stop_all(scan);
+    victims.retain(|process| process.signal(Signal::KILL).unwrap_or(false));
+    victims
+}
+
+fn stop_all(scan: impl Fn() -> Vec<Process>) -> Vec<Process> {
+    let deadline = Instant::now() + PARENTS_TIMEOUT;
+    let mut signalled: Vec<Process> = Vec::new();
+
+    for _ in 0..ROUNDS_MAX {
+        let mut fresh = scan();
+        fresh.retain(|process| signalled.iter().all(|known| known.id() != process.id()));
+        if fresh.is_empty() {
+            break;
+        }
+
+        for process in &fresh {
+            let _ = process.signal(Signal::STOP);
+            // A parent must stop before it can notice the stop of a child.
+            let is_parent = fresh.iter().any(|other| other.parent == process.pid);
+            while is_parent && process.is_running() && Instant::now() < deadline {
+                std::thread::sleep(PARENT_POLL);
             }
         }
-        sent
+        signalled.extend(fresh);
     }
-
-    /// All living descendants.
-    pub(super) fn descendants(&self) -> Vec<Process> {
-        let table = process_table();
-        let mut found: Vec<usize> =
-            (0..table.len()).filter(|&index| self.is_root(&table[index])).collect();
-        add_descendants(&table, &mut found);
-        found
-            .into_iter()
-            .map(|index| &table[index])
-            .filter(|process| process.is_alive() && !self.mains.contains(&process.pid))
-            .cloned()
-            .collect()
-    }
-
-    fn is_root(&self, process: &Process) -> bool {
-        if self.mains.contains(&process.pid) {
-            return false;
-        }
-        let is_member = process.session == self.main || process.group == self.main;
-        let is_child = self.main_is_unreaped && process.parent == self.main;
-        // Reading the environment is slow, and only orphans need it.
-        let is_orphan = process.parent == self.guardian && process.is_alive();
-        is_member
-            || is_child
-            || (is_orphan && process.variable(NODE_VARIABLE).is_some_and(|tag| tag == self.tag))
-    }
+    signalled
 }

@@ -6,8 +6,8 @@ use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd as _, OwnedFd, RawFd};
 
 use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recvmsg, sendmsg};
 
-/// The most descriptors that one command carries.
-pub(super) const DESCRIPTORS_MAX: usize = 3;
+/// The most descriptors that one message carries.
+pub(super) const DESCRIPTORS_MAX: usize = 4;
 
 /// Sends bytes, with the descriptors attached to the first byte. Returns the number of bytes sent,
 /// which may be less than `bytes.len()`.
@@ -43,6 +43,18 @@ pub fn receive(
         }
     }
     Ok(received.bytes)
+}
+
+/// Closes every descriptor of this process that is not listed, whoever owns it.
+pub(super) fn close_all_except(kept: &[RawFd]) -> io::Result<()> {
+    let open: Vec<RawFd> = std::fs::read_dir("/proc/self/fd")?
+        .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
+        .collect();
+    for fd in open.into_iter().filter(|fd| !kept.contains(fd)) {
+        // Ignore errors: one of these descriptors belonged to `read_dir`, and is already closed.
+        let _ = nix::unistd::close(fd);
+    }
+    Ok(())
 }
 
 #[cfg(test)]

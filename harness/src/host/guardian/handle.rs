@@ -18,7 +18,6 @@ use tokio::sync::mpsc;
 use super::fds;
 use super::message::{GuardianCommand, GuardianEvent, Mode, StartNode};
 use super::process::Process;
-use super::spawn::absolute;
 use super::sweep::{SweepReport, become_subreaper, register, sweep, unregister};
 use super::{MODE_VARIABLE, SUBCOMMAND};
 
@@ -163,13 +162,9 @@ impl Guardian {
 
     fn enqueue(
         &self,
-        mut command: GuardianCommand,
+        command: GuardianCommand,
         descriptors: Vec<OwnedFd>,
     ) -> Result<(), GuardianError> {
-        if let GuardianCommand::Start(start) = &mut command {
-            start.program = absolute(&start.program)
-                .map_err(|error| GuardianError::Encode(error.to_string()))?;
-        }
         let mut line = serde_json::to_vec(&command)
             .map_err(|error| GuardianError::Encode(error.to_string()))?;
         line.push(b'\n');

@@ -19,8 +19,8 @@ use nix::unistd::{ForkResult, dup2_stdin, fork, pipe2, setsid};
 use tracer::unshare_as_allowed;
 
 use super::message::{GuardianEvent, Mode};
-use super::signals;
 use super::supervise::Supervisor;
+use super::{fds, signals};
 
 /// The hidden subcommand.
 pub const SUBCOMMAND: &str = "__guardian";
@@ -78,14 +78,7 @@ fn refuse(mut socket: &UnixStream, why: &str) -> ExitCode {
 /// Moves the socket off stdin, and closes the descriptors that the harness inherited from its own
 /// parent. A pipe left open here would keep its reader from seeing EOF.
 fn take_socket() -> io::Result<UnixStream> {
-    let inherited: Vec<i32> = std::fs::read_dir("/proc/self/fd")?
-        .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
-        .filter(|&fd| fd > 2)
-        .collect();
-    for fd in inherited {
-        // Ignore errors: one of these descriptors belonged to `read_dir`, and is already closed.
-        let _ = nix::unistd::close(fd);
-    }
+    fds::close_all_except(&[0, 1, 2])?;
     let socket = io::stdin().as_fd().try_clone_to_owned()?;
     dup2_stdin(File::open("/dev/null")?)?;
     let socket = UnixStream::from(socket);
@@ -183,8 +176,7 @@ fn supervise(socket: UnixStream, mode: Mode, tag: String, host_proc: Option<File
     match Supervisor::new(socket, mode, tag, host_proc).and_then(Supervisor::run) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            // The nodes die with this process: with its pid namespace, or by their parent-death
-            // signal.
+            // The nodes die with this process: with its pid namespace, or by their reapers.
             eprintln!("whitewater: the guardian failed: {error}");
             ExitCode::from(4)
         }

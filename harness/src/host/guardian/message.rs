@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
 use std::str::FromStr;
 
@@ -57,8 +58,7 @@ pub struct StartNode {
     pub node: NodeId,
     /// 0 for the node's first start; incremented by each restart.
     pub incarnation: u32,
-    /// A path if it contains `/` (relative to the harness's working directory); otherwise a name to
-    /// look up in `PATH`.
+    /// An absolute path, or a name to look up in `PATH`.
     pub program: PathBuf,
     /// Excludes `argv[0]`.
     pub args: Vec<String>,
@@ -106,7 +106,7 @@ pub enum NodeSignal {
     Stop,
     /// SIGCONT to the node and all its descendants.
     Continue,
-    /// The node's stop signal, to its process group: a graceful shutdown.
+    /// The node's stop signal, to the node and all its descendants: a graceful shutdown.
     Terminate,
 }
 
@@ -139,8 +139,8 @@ pub struct Exited {
     pub by_us: bool,
     /// The descendants that were killed with the node or after its exit.
     pub descendants_killed: u32,
-    /// The descendants that still existed `LINGER_MAX` after SIGKILL, in uninterruptible sleep. 0
-    /// on a healthy host.
+    /// The descendants that still existed `LINGER_MAX` after SIGKILL, because they are in
+    /// uninterruptible sleep or belong to another user.
     pub descendants_lingering: u32,
 }
 
@@ -170,11 +170,11 @@ pub enum GuardianEvent {
     },
     /// A node could not be spawned.
     StartFailed { node: NodeId, incarnation: u32, why: String },
-    /// All threads of a node's process are stopped.
+    /// A node's main process is stopped. If the harness requested that, so are all its processes.
     Stopped {
         node: NodeId,
         incarnation: u32,
-        /// Its state in `/proc/<pid>/stat`: `T`.
+        /// Its state in `/proc/<pid>/stat`: usually `T`.
         state: char,
         /// Whether the harness requested the stop.
         by_us: bool,
@@ -215,6 +215,15 @@ pub enum GuardianEvent {
         /// The number of processes that survived the sweep.
         lingering: u32,
     },
+}
+
+impl From<std::process::ExitStatus> for ExitStatus {
+    fn from(status: std::process::ExitStatus) -> Self {
+        match status.signal() {
+            Some(signal) => ExitStatus::Signal { signal, core: status.core_dumped() },
+            None => ExitStatus::Code { code: status.code().unwrap_or_default() },
+        }
+    }
 }
 
 impl fmt::Display for Mode {

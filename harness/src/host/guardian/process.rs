@@ -9,6 +9,9 @@ use std::io;
 
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
+/// A pid and its start time. The pair stays unique when pids are reused.
+pub(super) type ProcessId = (i32, u64);
+
 /// An entry of the process table. Pids belong to the namespace of the mounted `/proc`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Process {
@@ -36,6 +39,19 @@ impl Process {
     /// even while other threads run.
     pub fn is_alive(&self) -> bool {
         !matches!(self.state, 'Z' | 'X' | 'x') || self.threads > 1
+    }
+
+    pub(super) fn id(&self) -> ProcessId {
+        (self.pid, self.start_ticks)
+    }
+
+    /// Whether a thread may still execute code after SIGSTOP was sent. One in uninterruptible
+    /// sleep, such as the parent of a vfork(2), stops before it returns to user mode.
+    pub(super) fn is_running(&self) -> bool {
+        let Ok(threads) = fs::read_dir(format!("/proc/{}/task", self.pid)) else { return false };
+        threads
+            .filter_map(|thread| parse_stat(&fs::read(thread.ok()?.path().join("stat")).ok()?))
+            .any(|thread| !matches!(thread.state, 'T' | 't' | 'D' | 'Z' | 'X' | 'x'))
     }
 
     /// A variable from `/proc/<pid>/environ`. `None` if it is unset, or the file is unreadable.
@@ -95,41 +111,13 @@ pub(super) fn add_descendants(table: &[Process], found: &mut Vec<usize>) {
     }
 }
 
-/// All descendants of `ancestor`, excluding `ancestor` itself.
+/// All descendants of `ancestor`, excluding `ancestor` itself. Parents come first.
 pub fn descendants_of(ancestor: i32) -> Vec<Process> {
     let table = process_table();
     let mut found: Vec<usize> =
         (0..table.len()).filter(|&index| table[index].parent == ancestor).collect();
     add_descendants(&table, &mut found);
     found.into_iter().map(|index| table[index].clone()).collect()
-}
-
-/// Kills a child process and all its descendants.
-pub fn kill_tree(pid: i32) {
-    // Stop the whole tree first. A stopped process cannot fork, and killing a parent early would
-    // hide its children from the scan.
-    let mut stopped: Vec<Process> = Vec::new();
-    loop {
-        let living = Process::read(pid).into_iter().chain(descendants_of(pid));
-        let fresh: Vec<Process> = living
-            .filter(|process| process.is_alive())
-            .filter(|process| {
-                let id = (process.pid, process.start_ticks);
-                stopped.iter().all(|known| (known.pid, known.start_ticks) != id)
-            })
-            .collect();
-        if fresh.is_empty() {
-            break;
-        }
-        for process in &fresh {
-            // If SIGSTOP fails, SIGKILL is still tried below.
-            let _ = process.signal(Signal::STOP);
-        }
-        stopped.extend(fresh);
-    }
-    for process in &stopped {
-        let _ = process.signal(Signal::KILL);
-    }
 }
 
 /// Parses `/proc/<pid>/stat`; see proc_pid_stat(5). The second field, `comm`, is in parentheses,

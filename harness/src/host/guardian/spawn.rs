@@ -3,11 +3,10 @@
 use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
-use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::fd::{AsFd as _, OwnedFd, RawFd};
 use std::os::unix::fs::PermissionsExt as _;
-use std::os::unix::net::UnixStream;
+use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::os::unix::process::CommandExt as _;
-use std::path::Path;
 use std::process::Stdio;
 
 use nix::errno::Errno;
@@ -19,12 +18,24 @@ use tracer::real_time::{Clocks, filter, filter_users};
 use super::fds;
 use super::isolation::Isolation;
 use super::message::StartNode;
+use super::reaper::{self, Report};
 use super::{MODE_VARIABLE, NODE_VARIABLE};
 use crate::host::environment;
 
-/// Spawns a node as the leader of a new session, in the namespace `network`, with `pipes` as stdin
-/// and stdout. `tag` is the value of [`NODE_VARIABLE`], which its descendants inherit. Returns the
-/// pid and, with `sets_clocks` or `switches_users`, the handle to its intercepted calls.
+/// The processes of a node that has executed its program.
+pub(super) struct Spawned {
+    pub(super) reaper: i32,
+    /// The non-blocking socket for the reaper's further [`Report`]s.
+    pub(super) reports: UnixDatagram,
+    pub(super) pid: i32,
+    pub(super) host_pid: Option<i32>,
+    /// With `sets_clocks` or `switches_users`, the handle to its intercepted calls.
+    pub(super) clocks: Option<Clocks>,
+}
+
+/// Spawns a reaper, and below it a node as the leader of a new session, in the namespace `network`,
+/// with `pipes` as stdin and stdout. `tag` is the value of [`NODE_VARIABLE`], which its descendants
+/// inherit. `host_proc` is the harness's `/proc`, in namespace mode.
 ///
 /// # Errors
 /// A diagnosis for the user.
@@ -34,7 +45,8 @@ pub(super) fn spawn(
     pipes: Option<(OwnedFd, OwnedFd)>,
     network: Option<OwnedFd>,
     scratch: &[std::path::PathBuf],
-) -> Result<(i32, Option<Clocks>), String> {
+    host_proc: Option<RawFd>,
+) -> Result<Spawned, String> {
     let log = OpenOptions::new().append(true).create(true).open(&start.log_path);
     let log = log.map_err(|error| {
         format!("cannot open the node's log {}: {error}", start.log_path.display())
@@ -59,48 +71,48 @@ pub(super) fn spawn(
         .stdin(input)
         .stdout(output)
         .stderr(Stdio::from(err));
+
+    let no_socket = |error| format!("cannot create a socket: {error}");
+    let (reports, to_guardian) = UnixDatagram::pair().map_err(no_socket)?;
+    reports.set_nonblocking(true).map_err(no_socket)?;
+    let sets_clocks = start.sets_clocks;
+    let for_listener = (sets_clocks || start.switches_users).then(UnixStream::pair);
+    let (ours, theirs) = for_listener.transpose().map_err(no_socket)?.unzip();
+
     let guardian = getpid();
     let isolation = Isolation::new(start, network, scratch);
-    let sets_clocks = start.sets_clocks;
-    let (ours, theirs) =
-        match (sets_clocks || start.switches_users).then(UnixStream::pair).transpose() {
-            Ok(pair) => pair.unzip(),
-            Err(error) => return Err(format!("cannot create a socket: {error}")),
-        };
     // SAFETY: the closure runs in the forked child of a single-threaded process, so no lock is
     // held. It starts no thread.
     unsafe {
         command.pre_exec(move || {
+            let reaper = reaper::fork_main(guardian, &to_guardian, host_proc)?;
             isolation.enter()?;
-            prepare(guardian)?;
+            prepare(reaper)?;
             theirs.as_ref().map_or(Ok(()), |socket| send_listener(socket, sets_clocks))
         });
     }
     #[expect(clippy::disallowed_methods, reason = "the guardian process has no traced runs")]
     let spawned = command.spawn();
-    match spawned {
-        // Dropping a std child neither waits for it nor kills it; the supervisor does both.
-        Ok(child) => {
-            let calls = ours.map(|ours| receive_listener(&ours)).transpose()?.flatten();
-            let clocks = calls.map(if sets_clocks { Clocks::new } else { Clocks::for_users });
-            Ok((child.id().cast_signed(), clocks))
-        }
-        Err(error) => {
-            ours.map(|ours| receive_listener(&ours)).transpose()?;
-            Err(explain(start, &error))
-        }
-    }
+
+    let calls = ours.map(|ours| receive_listener(&ours)).transpose()?.flatten();
+    let clocks = calls.map(if sets_clocks { Clocks::new } else { Clocks::for_users });
+    // Dropping a std child neither waits for it nor kills it; the supervisor does both.
+    let reaper = spawned.map_err(|error| explain(start, &error))?.id().cast_signed();
+    let Some(Report::Forked { pid, host_pid }) = Report::receive(&reports) else {
+        return Err("its parent process was killed".to_owned());
+    };
+    Ok(Spawned { reaper, reports, pid, host_pid, clocks })
 }
 
-/// Runs in the child, between fork and exec.
-fn prepare(guardian: Pid) -> io::Result<()> {
+/// Runs in the node's main process, between fork and exec.
+fn prepare(reaper: Pid) -> io::Result<()> {
     setsid()?;
     prctl::set_pdeathsig(Signal::SIGKILL)?;
-    // If the guardian died before the prctl, the signal would never be sent.
-    if getppid() != guardian {
+    // If the reaper died before the prctl, the signal would never be sent.
+    if getppid() != reaper {
         return Err(io::Error::from(Errno::ESRCH));
     }
-    // Clear the guardian's signal mask, which would survive exec.
+    // Clear the reaper's signal mask, which would survive exec.
     SigSet::empty().thread_set_mask()?;
     Ok(())
 }
@@ -175,15 +187,5 @@ fn explain(start: &StartNode, error: &io::Error) -> String {
              script without a `#!` line)"
         ),
         _ => format!("cannot start {program}: {error}"),
-    }
-}
-
-/// Makes a program's path absolute, because the node has another working directory. A bare name is
-/// left for the `PATH` lookup.
-pub(super) fn absolute(program: &Path) -> io::Result<std::path::PathBuf> {
-    if program.components().count() > 1 || program.is_absolute() {
-        std::path::absolute(program)
-    } else {
-        Ok(program.to_path_buf())
     }
 }

@@ -1,7 +1,7 @@
 //! The fallback for a dead guardian: the harness finds and kills the processes that it left behind.
 //!
-//! A killed guardian cannot clean up. Its nodes get their parent-death signal, and their
-//! descendants are reparented to the harness, which is also a subreaper.
+//! A killed guardian cannot clean up. Its reapers kill their nodes. If they were killed too, the
+//! nodes' processes are reparented to the harness, which is also a subreaper.
 
 use std::collections::BTreeSet;
 use std::io;

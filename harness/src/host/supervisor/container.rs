@@ -9,7 +9,7 @@ use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::fs::FileTypeExt as _;
-use std::os::unix::process::{CommandExt as _, ExitStatusExt};
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread::sleep;
@@ -24,7 +24,7 @@ use rustix::process::{Pid, WaitOptions, waitpid};
 use serde::{Deserialize, Serialize};
 use tracer::rootfs::{self, Rootfs};
 
-use super::{ExitCause, Spec, cannot, command, exit_status, spawn};
+use super::{ExitCause, Spec, cannot, command, spawn};
 use crate::host::antithesis::{self, LIBRARY_OUTPUT, LIBRARY_OUTPUT_LINK, LOCAL_OUTPUT};
 use crate::host::guardian::{ExitStatus, NODE_VARIABLE};
 
@@ -175,7 +175,7 @@ fn relay_output(keeps_stdout: bool, stays: bool) -> io::Result<Option<ExitStatus
             status = waitpid(Pid::from_raw(child.as_raw()), WaitOptions::NOHANG)
                 .ok()
                 .flatten()
-                .map(|it| exit_status(ExitStatusExt::from_raw(it.1.as_raw())))
+                .map(|it| ExitStatus::from(std::process::ExitStatus::from_raw(it.1.as_raw())))
                 .filter(|it| !stays || *it != ExitStatus::Code { code: 0 });
             if stays && status.is_none() && nix::sys::signal::kill(child, None).is_err() {
                 // No child is left to take the stop signal.
@@ -262,7 +262,7 @@ impl Lifecycle {
             self.signal(Marker::Started)?;
             let status = job.wait().map_err(cannot("wait for the job"))?;
             if !status.success() {
-                return Err(ExitCause::Terminated(exit_status(status)));
+                return Err(ExitCause::Terminated(status.into()));
             }
             self.signal(Marker::Healthy)?;
             loop {
@@ -349,7 +349,7 @@ fn run_hook(hook: &Hook, env: &BTreeMap<String, String>) -> Result<(), String> {
     });
     let why = match status {
         Ok(status) if status.success() => return Ok(()),
-        Ok(status) => exit_status(status).to_string(),
+        Ok(status) => ExitStatus::from(status).to_string(),
         Err(error) => error.to_string(),
     };
     Err(format!("its `post_start` command {} failed: {why}", hook.command[0]))

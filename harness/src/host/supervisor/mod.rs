@@ -10,7 +10,7 @@ mod processes;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode, Stdio};
 
@@ -47,6 +47,9 @@ pub struct Spec {
     pub init: Vec<Vec<String>>,
     /// The main process comes first.
     pub processes: Vec<Process>,
+    /// Whether each process is a subreaper, so that the daemons it starts remain its descendants.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_subreapers: bool,
     /// Whether the node runs under the tracer.
     pub is_traced: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -157,7 +160,7 @@ fn initialize(spec: &Spec, directory: &Path) -> Result<(), ExitCause> {
         let status = child.wait().map_err(cannot("wait for `init`"))?;
         if !status.success() {
             let command = argv.iter().map(|it| quoted(it)).collect::<Vec<_>>().join(" ");
-            return Err(ExitCause::Init { command, status: exit_status(status) });
+            return Err(ExitCause::Init { command, status: status.into() });
         }
     }
     // Make the files of `init` survive a simulated power loss. Only the tracer simulates power
@@ -179,11 +182,4 @@ fn command(argv: &[String]) -> Command {
 fn spawn(command: &mut Command) -> Result<Child, ExitCause> {
     let spawned = command.spawn();
     spawned.map_err(cannot(&format!("execute {}", command.get_program().display())))
-}
-
-pub(crate) fn exit_status(status: std::process::ExitStatus) -> ExitStatus {
-    match status.signal() {
-        Some(signal) => ExitStatus::Signal { signal, core: status.core_dumped() },
-        None => ExitStatus::Code { code: status.code().unwrap_or_default() },
-    }
 }

@@ -10,14 +10,14 @@ use std::process::Stdio;
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::signal::{SigSet, Signal, kill, killpg};
+use nix::sys::signal::{SigSet, Signal, kill};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use nix::unistd::{Pid, getpid};
 use protocol::framing::{FrameDecoder, Framing};
 use rustix::process::{WaitOptions, wait};
 use serde::{Deserialize, Serialize};
 
-use super::{ExitCause, Process, Spec, cannot, command, exit_status, spawn};
+use super::{ExitCause, Process, Spec, cannot, command, spawn};
 use crate::host::guardian::{ExitStatus, descendants_of};
 
 /// An operation on one process and its descendants.
@@ -64,6 +64,7 @@ struct Slot<'a> {
 struct Supervisor<'a> {
     slots: Vec<Slot<'a>>,
     is_traced: bool,
+    has_subreapers: bool,
     is_terminating: bool,
     /// The latest exit status of the main process.
     main_status: ExitStatus,
@@ -90,6 +91,7 @@ pub(super) fn supervise(spec: &Spec) -> Result<std::convert::Infallible, ExitCau
     let mut this = Supervisor {
         slots: slots.collect(),
         is_traced: spec.is_traced,
+        has_subreapers: spec.has_subreapers,
         is_terminating: false,
         main_status: ExitStatus::Code { code: 0 },
     };
@@ -106,9 +108,8 @@ pub(super) fn supervise(spec: &Spec) -> Result<std::convert::Infallible, ExitCau
         }
 
         while let Ok(Some(signal)) = signals.read_signal() {
-            if signal.ssi_signo == stop as u32 {
-                this.terminate(stop);
-            }
+            // Every process of the node gets the stop signal, so it is not forwarded.
+            this.is_terminating |= signal.ssi_signo == stop as u32;
         }
 
         // Reap first, so that an earlier crash is not attributed to the next request.
@@ -134,7 +135,7 @@ impl Supervisor<'_> {
         }
         for (at, slot) in self.slots.iter_mut().enumerate() {
             if slot.is_wanted && slot.pid.is_none() && slot.victims.is_empty() {
-                let pid = start(slot.process)?;
+                let pid = start(slot.process, self.has_subreapers)?;
                 slot.pid = Some(pid);
                 if at == 0 {
                     report(&Report::MainStarted(pid.as_raw()));
@@ -142,14 +143,6 @@ impl Supervisor<'_> {
             }
         }
         Ok(())
-    }
-
-    fn terminate(&mut self, signal: Signal) {
-        self.is_terminating = true;
-        // The tracer signals every process itself, but the guardian signals only our process group.
-        for pid in self.slots.iter().filter_map(|slot| slot.pid).filter(|_| !self.is_traced) {
-            let _ = killpg(pid, signal);
-        }
     }
 
     fn reap(&mut self) -> Result<(), ExitCause> {
@@ -162,7 +155,7 @@ impl Supervisor<'_> {
                 continue;
             }
             slot.pid = None;
-            let status = exit_status(std::process::ExitStatus::from_raw(status.as_raw()));
+            let status = ExitStatus::from(std::process::ExitStatus::from_raw(status.as_raw()));
             let sigkill = ExitStatus::Signal { signal: Signal::SIGKILL as i32, core: false };
             if status == sigkill && !slot.victims.is_empty() {
                 slot.confirm(Operation::Kill);
@@ -222,11 +215,17 @@ impl Slot<'_> {
     }
 }
 
-fn start(process: &Process) -> Result<Pid, ExitCause> {
+fn start(process: &Process, is_subreaper: bool) -> Result<Pid, ExitCause> {
     let mut command = command(&process.command);
     command.envs(&process.env).stdin(Stdio::null()).stdout(io::stderr()).process_group(0);
-    // SAFETY: the closure makes one system call, in the child of a single-threaded process.
-    unsafe { command.pre_exec(|| Ok(SigSet::empty().thread_set_mask()?)) };
+    let prepare = move || {
+        if is_subreaper {
+            nix::sys::prctl::set_child_subreaper(true)?;
+        }
+        Ok(SigSet::empty().thread_set_mask()?)
+    };
+    // SAFETY: the closure only makes system calls, in the child of a single-threaded process.
+    unsafe { command.pre_exec(prepare) };
     Ok(Pid::from_raw(spawn(&mut command)?.id().cast_signed()))
 }
 

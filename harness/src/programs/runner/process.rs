@@ -11,7 +11,7 @@ use nix::poll::{PollFd, PollFlags, poll};
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::protocol::Exited;
-use crate::host::supervisor;
+use crate::host::guardian::ExitStatus;
 use crate::programs::request_loop::text_of;
 
 /// Longer lines of output are split.
@@ -53,7 +53,7 @@ pub fn follow(mut child: Child, mut output: Output, idle_max: usize) -> io::Resu
             let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
         }
     }
-    let status = supervisor::exit_status(child.wait()?);
+    let status = ExitStatus::from(child.wait()?);
     // The first read drains the pipe, and the second sees EOF.
     let _ = output.read(0) && output.read(0);
     let tail = std::mem::take(&mut output.tail).into();

@@ -7,6 +7,7 @@ use protocol::NodeId;
 use tracer::real_time::{ClockError, Clocks};
 
 use super::Supervisor;
+use super::running::Running;
 use crate::host::guardian::GuardianEvent;
 use crate::time::ClockSetting;
 
@@ -22,15 +23,13 @@ impl Supervisor {
     }
 
     fn is_running(&self, node: &NodeId) -> bool {
-        self.nodes.get(node).is_some_and(|running| running.reaped.is_none())
+        self.nodes.get(node).is_some_and(Running::is_alive)
     }
 
     /// All living processes of a node.
     fn processes(&self, node: &NodeId) -> Vec<i32> {
-        let main = self.nodes.get(node).filter(|running| running.reaped.is_none());
-        let descendants = self.with_family(node, |family| family.descendants()).unwrap_or_default();
-        let descendants = descendants.iter().map(|process| process.pid);
-        main.map(|running| running.pid).into_iter().chain(descendants).collect()
+        let all = self.nodes.get(node).map(Running::processes).unwrap_or_default();
+        all.iter().map(|process| process.pid).collect()
     }
 
     /// Registers the clocks of a new incarnation, which continue from those of the previous one.

@@ -1,14 +1,15 @@
 //! The guardian's event loop: executes commands, reaps children, reports events, and shuts down.
 //!
-//! One thread polls the socket to the harness, a signalfd, and the nodes' seccomp listeners. It
-//! blocks only in `poll`, while spawning a node, and if the harness stops reading.
+//! One thread polls the socket to the harness, a signalfd, and the nodes' reapers and seccomp
+//! listeners. It blocks only in `poll`, while spawning a node, and if the harness stops reading.
 
 mod clocks;
+mod running;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
+use std::os::fd::{AsFd as _, AsRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -16,54 +17,20 @@ use std::time::{Duration, Instant};
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signalfd::{SfdFlags, SignalFd};
-use nix::sys::wait::{Id, WaitPidFlag, WaitStatus};
 use protocol::NodeId;
 use protocol::framing::{FrameDecoder, Framing};
-use rustix::process::{
-    Pid, PidfdFlags, Signal, WaitId, WaitIdOptions, kill_process_group, pidfd_open, waitid,
-};
+use rustix::process::{WaitOptions, wait};
 use tracer::real_time::Clocks;
 
-use super::family::{Family, ProcessId};
-use super::fds;
-use super::message::{
-    ExitStatus, Exited, GuardianCommand, GuardianEvent, Mode, NodeSignal, StartNode,
-};
-use super::process::{Process, descendants_of, process_table};
+use super::message::{GuardianCommand, GuardianEvent, Mode, NodeSignal, StartNode};
+use super::process::ProcessId;
 use super::signals::blocked_signals;
 use super::spawn::spawn;
+use super::{family, fds};
+use running::{LINGER_MAX, Running};
 
-/// How long a node's `Exited` is delayed for killed descendants that have not exited yet.
-const LINGER_MAX: Duration = Duration::from_secs(2);
-
-/// The poll timeout while killed processes are exiting.
-const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(5);
-
-/// The state of one incarnation.
-struct Running {
-    incarnation: u32,
-    pid: i32,
-    /// The value of `NODE_VARIABLE` in its environment, which its descendants inherit.
-    tag: String,
-    /// Whether SIGKILL was sent.
-    killed: bool,
-    stop_signal: Signal,
-    /// Whether `stop_signal` was sent.
-    terminated: bool,
-    /// Set while a SIGSTOP is unconfirmed: the descendants that were also signalled.
-    stopping: Option<BTreeSet<ProcessId>>,
-    /// `Continued` has been sent, so the next WCONTINUED status must not be reported again.
-    continue_reported: bool,
-    /// Descendants that were sent SIGKILL, by pid and start time.
-    victims: BTreeSet<ProcessId>,
-    /// Set once the main process has been reaped.
-    reaped: Option<Reaped>,
-}
-
-struct Reaped {
-    status: ExitStatus,
-    at: Instant,
-}
+/// The poll timeout while processes are stopping or exiting.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub(super) struct Supervisor {
     socket: UnixStream,
@@ -76,7 +43,6 @@ pub(super) struct Supervisor {
     /// The harness's `/proc`, in namespace mode.
     host_proc: Option<File>,
     own_pid: i32,
-    orphans_killed: BTreeSet<ProcessId>,
     /// Received descriptors whose commands have not been executed yet.
     descriptors: VecDeque<OwnedFd>,
     /// The intercepted clocks. An entry outlives its incarnation, so that the next one inherits the
@@ -103,7 +69,6 @@ impl Supervisor {
             mode,
             host_proc,
             own_pid: std::process::id().cast_signed(),
-            orphans_killed: BTreeSet::new(),
             descriptors: VecDeque::new(),
             clocks: BTreeMap::new(),
             scratch: Vec::new(),
@@ -122,7 +87,6 @@ impl Supervisor {
             self.answer_clock_calls();
             // Reap first, so that an earlier exit is not attributed to the next command.
             self.reap();
-            self.report_exits();
             if readable {
                 match self.read_commands()? {
                     Flow::Continue => {}
@@ -130,18 +94,18 @@ impl Supervisor {
                 }
             }
         }
-        self.kill_all()?;
+        let orphans_killed = self.kill_all()?;
         for directory in &self.scratch {
             // Errors are ignored, because the harness also removes the directory.
             let _ = fs::remove_dir_all(directory);
         }
-        self.emit(&GuardianEvent::Finished { orphans_killed: count(&self.orphans_killed) });
+        self.emit(&GuardianEvent::Finished { orphans_killed });
         Ok(())
     }
 
     fn poll_timeout(&self) -> PollTimeout {
-        if self.nodes.values().any(|node| node.reaped.is_some()) {
-            PollTimeout::try_from(EXIT_POLL_INTERVAL).unwrap_or(PollTimeout::ZERO)
+        if self.nodes.values().any(Running::is_changing) {
+            PollTimeout::try_from(POLL_INTERVAL).unwrap_or(PollTimeout::ZERO)
         } else {
             PollTimeout::NONE
         }
@@ -153,8 +117,8 @@ impl Supervisor {
             PollFd::new(self.socket.as_fd(), PollFlags::POLLIN),
             PollFd::new(self.signals.as_fd(), PollFlags::POLLIN),
         ];
-        let calls = self.clock_calls().into_iter();
-        fds.extend(calls.map(|calls| PollFd::new(calls, PollFlags::POLLIN)));
+        let of_nodes = self.nodes.values().map(Running::reports).chain(self.clock_calls());
+        fds.extend(of_nodes.map(|fd| PollFd::new(fd, PollFlags::POLLIN)));
         match poll(&mut fds, limit) {
             Ok(_) => Ok((fds[0].any().unwrap_or(true), fds[1].any().unwrap_or(true))),
             Err(Errno::EINTR) => Ok((false, false)),
@@ -238,42 +202,29 @@ impl Supervisor {
             false => Ok(None),
         };
 
+        let host_proc = self.host_proc.as_ref().map(File::as_raw_fd);
         let started = match (self.nodes.get(&node), pipes, network) {
-            (Some(running), ..) => Err(format!(
-                "{node} still runs as incarnation {} (pid {})",
-                running.incarnation, running.pid
-            )),
-            (None, Ok(pipes), Ok(network)) => spawn(&start, &tag, pipes, network, &self.scratch),
+            (Some(running), ..) => {
+                Err(format!("{node} still runs as incarnation {}", running.incarnation))
+            }
+            (None, Ok(pipes), Ok(network)) => {
+                spawn(&start, &tag, pipes, network, &self.scratch, host_proc)
+            }
             (None, Err(why), _) => Err(why),
             (None, _, Err(why)) => Err(why.to_owned()),
         };
 
         match started {
-            Ok((pid, clocks)) => {
-                self.register_clocks(&node, clocks);
-                let host_pid = self.host_pid(pid);
-                let running = Running {
-                    incarnation,
-                    pid,
-                    tag,
-                    killed: false,
-                    stop_signal: Signal::from_named_raw(start.stop_signal.number())
-                        .unwrap_or(Signal::TERM),
-                    terminated: false,
-                    stopping: None,
-                    continue_reported: false,
-                    victims: BTreeSet::new(),
-                    reaped: None,
-                };
-                self.nodes.insert(node.clone(), running);
+            Ok(mut spawned) => {
+                self.register_clocks(&node, spawned.clocks.take());
+                let (pid, host_pid) = (spawned.pid, spawned.host_pid);
+                self.nodes.insert(node.clone(), Running::new(&start, spawned));
                 self.emit(&GuardianEvent::Started { node, incarnation, pid, host_pid });
             }
             Err(why) => self.emit(&GuardianEvent::StartFailed { node, incarnation, why }),
         }
     }
 
-    /// Signals a node. The event is sent at once for a continue, and for a node that was already
-    /// stopped; otherwise it follows when `waitid` reports the change.
     fn signal(
         &mut self,
         node: &NodeId,
@@ -283,276 +234,64 @@ impl Supervisor {
         let Some(running) = self.nodes.get_mut(node) else {
             return Err(format!("{node} is not running"));
         };
-        if running.incarnation != incarnation || running.reaped.is_some() {
+        if running.incarnation != incarnation || !running.is_alive() {
             return Err(format!("incarnation {incarnation} of {node} is not running"));
         }
 
-        let was_stopped = is_stopped(running.pid);
-        let failed = |error: io::Error| format!("cannot {signal} {node}: {error}");
-        match signal {
-            NodeSignal::Kill => {
-                running.killed = true;
-                // Kill the main process last. A child with its own session and an overwritten
-                // environment, such as a PostgreSQL backend, can be found only while its parent is
-                // alive.
-                let pid = running.pid;
-                signal_group(pid, Signal::STOP).map_err(failed)?;
-                self.kill_descendants(node);
-                signal_group(pid, Signal::KILL).map_err(failed)?;
-            }
-
-            NodeSignal::Terminate => {
-                running.terminated = true;
-                signal_group(running.pid, running.stop_signal).map_err(failed)?;
-            }
-
-            NodeSignal::Stop => {
-                signal_group(running.pid, Signal::STOP).map_err(failed)?;
-                let signalled = self.signal_descendants(node, Signal::STOP);
-                if let Some(running) = self.nodes.get_mut(node) {
-                    running.stopping = Some(signalled);
-                }
-                // `waitid` reports a stop only once, so confirm a repeated stop here.
-                if was_stopped {
-                    self.confirm_stop(node);
-                }
-            }
-
-            NodeSignal::Continue => {
-                running.stopping = None;
-                signal_group(running.pid, Signal::CONT).map_err(failed)?;
-                self.signal_descendants(node, Signal::CONT);
-                self.confirm_continue(node)?;
-            }
+        if let Some(event) = running.signal(signal)? {
+            self.emit(&event);
         }
         Ok(())
-    }
-
-    /// Signals all living descendants of a node, and returns those that were signalled.
-    fn signal_descendants(&self, node: &NodeId, signal: Signal) -> BTreeSet<ProcessId> {
-        self.with_family(node, |family| family.signal(signal)).unwrap_or_default()
-    }
-
-    fn with_family<T>(&self, node: &NodeId, act: impl FnOnce(&Family<'_>) -> T) -> Option<T> {
-        let running = self.nodes.get(node)?;
-        let mains: BTreeSet<i32> = self
-            .nodes
-            .values()
-            .filter(|running| running.reaped.is_none())
-            .map(|running| running.pid)
-            .collect();
-        let family = Family {
-            main: running.pid,
-            main_is_unreaped: running.reaped.is_none(),
-            tag: &running.tag,
-            guardian: self.own_pid,
-            mains: &mains,
-        };
-        Some(act(&family))
-    }
-
-    fn kill_descendants(&mut self, node: &NodeId) {
-        let killed = self.signal_descendants(node, Signal::KILL);
-        if let Some(running) = self.nodes.get_mut(node) {
-            running.victims.extend(killed);
-        }
-    }
-
-    /// SIGCONT takes effect before `kill` returns, so the state can be read at once.
-    fn confirm_continue(&mut self, node: &NodeId) -> Result<(), String> {
-        let Some(running) = self.nodes.get_mut(node) else { return Ok(()) };
-        // Set this even if the node did not appear stopped: the kernel also reports a continue
-        // after an incomplete stop. If it reports none, the next stop clears the flag.
-        running.continue_reported = true;
-        let incarnation = running.incarnation;
-        let Some(process) = Process::read(running.pid) else {
-            return Err("cannot read its state in /proc".to_owned());
-        };
-        if matches!(process.state, 'T' | 't') {
-            return Err(format!("its state is still {} after SIGCONT", process.state));
-        }
-        let state = process.state;
-        let node = node.clone();
-        self.emit(&GuardianEvent::Continued { node, incarnation, state, by_us: true });
-        Ok(())
-    }
-
-    /// Sends `Stopped` if `/proc` shows the node as stopped.
-    fn confirm_stop(&mut self, node: &NodeId) {
-        let Some(running) = self.nodes.get(node) else { return };
-        let Some(process) = Process::read(running.pid) else { return };
-        if process.state != 'T' {
-            return;
-        }
-        let incarnation = running.incarnation;
-        let by_us = running.stopping.is_some();
-        // A child may have been forked after the scan, and before its parent stopped.
-        let late =
-            if by_us { self.signal_descendants(node, Signal::STOP) } else { BTreeSet::new() };
-        let Some(running) = self.nodes.get_mut(node) else { return };
-        let mut signalled = running.stopping.take().unwrap_or_default();
-        signalled.extend(late);
-        running.continue_reported = false;
-        self.emit(&GuardianEvent::Stopped {
-            node: node.clone(),
-            incarnation,
-            state: process.state,
-            by_us,
-            descendants: count(&signalled),
-        });
     }
 }
 
-/// Reaping and exit reports.
+/// Reaping and shutdown.
 impl Supervisor {
-    /// Collects all pending state changes: first those of nodes, then the exits of orphans.
-    fn reap(&mut self) {
-        loop {
-            let nodes: Vec<(NodeId, i32)> = self
-                .nodes
-                .iter()
-                .filter(|(_, running)| running.reaped.is_none())
-                .map(|(node, running)| (node.clone(), running.pid))
-                .collect();
-            for (node, pid) in &nodes {
-                self.reap_node(node, *pid);
+    /// Reaps children, and reports the nodes' state changes. Returns whether any child is left.
+    fn reap(&mut self) -> bool {
+        let mut reaped = Vec::new();
+        let has_children = loop {
+            match wait(WaitOptions::NOHANG) {
+                Ok(Some((pid, _))) => reaped.push(pid.as_raw_pid()),
+                Ok(None) => break true,
+                Err(_) => break false,
             }
-            match next_zombie() {
-                // This node exited after its check above. The next iteration reaps it.
-                Some(pid) if self.is_main(pid) => {}
-                Some(pid) => consume_status(pid, WaitIdOptions::EXITED),
-                None => return,
-            }
-        }
-    }
-
-    fn is_main(&self, pid: i32) -> bool {
-        self.nodes.values().any(|running| running.reaped.is_none() && running.pid == pid)
-    }
-
-    fn reap_node(&mut self, node: &NodeId, pid: i32) {
-        let Some(id) = Pid::from_raw(pid) else { return };
-        let try_wait =
-            |options| waitid(WaitId::Pid(id), options | WaitIdOptions::NOHANG).unwrap_or_default();
-        if try_wait(WaitIdOptions::STOPPED).is_some() {
-            self.confirm_stop(node);
-        }
-        if try_wait(WaitIdOptions::CONTINUED).is_some() {
-            self.on_continued(node);
-        }
-        // WNOWAIT keeps the zombie, so its pid, pgid and sid stay reserved while its descendants
-        // are killed.
-        let Some(status) = try_wait(WaitIdOptions::EXITED | WaitIdOptions::NOWAIT) else { return };
-        let status = match (status.exit_status(), status.terminating_signal()) {
-            (Some(code), _) => ExitStatus::Code { code },
-            (None, Some(signal)) => ExitStatus::Signal { signal, core: status.dumped() },
-            (None, None) => return,
         };
-        let _ = signal_group(pid, Signal::KILL);
-        self.kill_descendants(node);
-        consume_status(pid, WaitIdOptions::EXITED);
-        if let Some(running) = self.nodes.get_mut(node) {
-            running.reaped = Some(Reaped { status, at: Instant::now() });
-        }
+
+        let mut events = Vec::new();
+        self.nodes.retain(|_, running| {
+            events.extend(running.take_changes(&reaped));
+            let Some(exited) = running.exited() else { return true };
+            events.push(GuardianEvent::Exited(exited));
+            false
+        });
+        events.iter().for_each(|event| self.emit(event));
+        has_children
     }
 
-    /// Handles a WCONTINUED status.
-    fn on_continued(&mut self, node: &NodeId) {
-        let Some(running) = self.nodes.get_mut(node) else { return };
-        if std::mem::take(&mut running.continue_reported) {
-            return;
-        }
-        let incarnation = running.incarnation;
-        let Some(process) = Process::read(running.pid) else { return };
-        if !matches!(process.state, 'T' | 't') {
-            let (node, state) = (node.clone(), process.state);
-            self.emit(&GuardianEvent::Continued { node, incarnation, state, by_us: false });
-        }
-    }
+    /// Kills all descendants, and waits for their exits. Returns the number of those that belonged
+    /// to no node, because their reaper was killed.
+    fn kill_all(&mut self) -> io::Result<u32> {
+        self.nodes.values_mut().for_each(Running::kill);
 
-    /// Sends `Exited` for each reaped node whose descendants have exited or exceeded
-    /// [`LINGER_MAX`].
-    fn report_exits(&mut self) {
-        let reaped: Vec<NodeId> = self
-            .nodes
-            .iter()
-            .filter(|(_, running)| running.reaped.is_some())
-            .map(|(node, _)| node.clone())
-            .collect();
-        for node in reaped {
-            self.kill_descendants(&node);
-            let Some(running) = self.nodes.get(&node) else { continue };
-            let Some(reaped) = &running.reaped else { continue };
-            let remaining = running.victims.iter().filter(|&&victim| still_alive(victim)).count();
-            if remaining > 0 && reaped.at.elapsed() < LINGER_MAX {
-                continue;
+        let (began, mut orphans) = (Instant::now(), BTreeSet::<ProcessId>::new());
+        while self.reap() {
+            if self.nodes.is_empty() {
+                orphans.extend(family::kill(self.own_pid).iter().map(|process| process.id()));
             }
-            let killed_by_us = running.killed
-                && matches!(reaped.status, ExitStatus::Signal { signal, .. }
-                    if signal == Signal::KILL.as_raw());
-            let event = Exited {
-                node: node.clone(),
-                incarnation: running.incarnation,
-                pid: running.pid,
-                status: reaped.status,
-                by_us: killed_by_us || running.terminated,
-                descendants_killed: count(&running.victims),
-                descendants_lingering: u32::try_from(remaining).unwrap_or(u32::MAX),
-            };
-            self.nodes.remove(&node);
-            self.emit(&GuardianEvent::Exited(event));
-        }
-    }
+            if began.elapsed() > 2 * LINGER_MAX {
+                break;
+            }
 
-    /// Kills all descendants, and waits until this process has no children.
-    fn kill_all(&mut self) -> io::Result<()> {
-        loop {
-            let mut mains = BTreeSet::new();
-            for running in self.nodes.values_mut().filter(|running| running.reaped.is_none()) {
-                running.killed = true;
-                mains.insert(running.pid);
-                let _ = signal_group(running.pid, Signal::KILL);
-            }
-            let nodes: Vec<NodeId> = self.nodes.keys().cloned().collect();
-            for node in nodes {
-                self.kill_descendants(&node);
-            }
-            for process in descendants_of(self.own_pid) {
-                let victim = (process.pid, process.start_ticks);
-                let is_known = mains.contains(&process.pid)
-                    || self.nodes.values().any(|running| running.victims.contains(&victim));
-                if process.is_alive() && process.signal(Signal::KILL).unwrap_or(false) && !is_known
-                {
-                    self.orphans_killed.insert(victim);
-                }
-            }
-            self.reap();
-            self.report_exits();
-            if has_no_child() && self.nodes.is_empty() {
-                return Ok(());
-            }
             let mut fds = [PollFd::new(self.signals.as_fd(), PollFlags::POLLIN)];
-            let limit = PollTimeout::try_from(EXIT_POLL_INTERVAL).unwrap_or(PollTimeout::ZERO);
+            let limit = PollTimeout::try_from(POLL_INTERVAL).unwrap_or(PollTimeout::ZERO);
             match poll(&mut fds, limit) {
                 Ok(_) | Err(Errno::EINTR) => {}
                 Err(errno) => return Err(errno.into()),
             }
             self.drain_signals();
         }
-    }
-}
-
-/// Translation of pids to the harness's namespace.
-impl Supervisor {
-    fn host_pid(&self, pid: i32) -> Option<i32> {
-        let Some(host_proc) = &self.host_proc else { return Some(pid) };
-        let pidfd = pidfd_open(Pid::from_raw(pid)?, PidfdFlags::empty()).ok()?;
-        // A pidfd's fdinfo shows the pid in the namespace of the procfs through which it is read.
-        let path =
-            format!("/proc/self/fd/{}/self/fdinfo/{}", host_proc.as_raw_fd(), pidfd.as_raw_fd());
-        let info = fs::read_to_string(path).ok()?;
-        let line = info.lines().find_map(|line| line.strip_prefix("Pid:"))?;
-        line.trim().parse().ok().filter(|&pid| pid > 0)
+        Ok(orphans.len() as u32)
     }
 
     fn own_host_pid(&self) -> Option<i32> {
@@ -560,59 +299,4 @@ impl Supervisor {
         let link = fs::read_link(format!("/proc/self/fd/{}/self", host_proc.as_raw_fd())).ok()?;
         link.to_str()?.parse().ok()
     }
-}
-
-/// Signals a child's process group. The child must be unreaped, so that the pgid cannot have been
-/// reused.
-fn signal_group(pid: i32, signal: Signal) -> io::Result<()> {
-    let Some(pid) = Pid::from_raw(pid) else { return Ok(()) };
-    match kill_process_group(pid, signal) {
-        // ESRCH: only zombies are left in the group.
-        Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
-        Err(errno) => Err(errno.into()),
-    }
-}
-
-fn is_stopped(pid: i32) -> bool {
-    Process::read(pid).is_some_and(|process| process.state == 'T')
-}
-
-fn still_alive((pid, start_ticks): ProcessId) -> bool {
-    Process::read(pid)
-        .is_some_and(|process| process.start_ticks == start_ticks && process.is_alive())
-}
-
-/// The pid of any zombie child, without reaping it.
-fn next_zombie() -> Option<i32> {
-    let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
-    match nix::sys::wait::waitid(Id::All, flags) {
-        Ok(WaitStatus::StillAlive) => None,
-        Ok(status) => status.pid().map(nix::unistd::Pid::as_raw),
-        // nix cannot represent death by a real-time signal, so search the process table.
-        Err(Errno::EINVAL) => {
-            let own_pid = std::process::id().cast_signed();
-            process_table()
-                .into_iter()
-                .find(|process| process.parent == own_pid && !process.is_alive())
-                .map(|process| process.pid)
-        }
-        Err(_) => None,
-    }
-}
-
-/// Whether this process has no children, not even zombies.
-fn has_no_child() -> bool {
-    let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOHANG | WaitPidFlag::WNOWAIT;
-    nix::sys::wait::waitid(Id::All, flags) == Err(Errno::ECHILD)
-}
-
-/// Consumes a child's pending wait status.
-fn consume_status(pid: i32, change: WaitIdOptions) {
-    if let Some(pid) = Pid::from_raw(pid) {
-        let _ = waitid(WaitId::Pid(pid), change | WaitIdOptions::NOHANG);
-    }
-}
-
-fn count<T>(set: &BTreeSet<T>) -> u32 {
-    u32::try_from(set.len()).unwrap_or(u32::MAX)
 }
