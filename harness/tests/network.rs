@@ -3,12 +3,11 @@
 //! Every wait is for a condition. [`TIMEOUT`] only turns a hang into a failure.
 
 use std::future::Future;
-use std::io::Write as _;
-use std::os::fd::AsRawFd as _;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use nix::sys::socket::{setsockopt, sockopt};
 use protocol::NodeId;
 use protocol::framing::Framing;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -169,21 +168,26 @@ async fn without_rules_everything_passes_and_is_logged() {
 }
 
 #[tokio::test]
-async fn a_one_way_block_loses_one_direction_of_old_and_new_connections() {
-    let fixture = fixture(Framing::Lines, true).await;
-    let mut pairs = vec![fixture.connected().await];
-    fixture.publish(&[("n1", "n2", F1, Effect::Block)]);
-    pairs.push(fixture.connected().await);
-    for (near, far) in &mut pairs {
-        send(near, "lost\n").await;
-        send(far, "gets through\n").await;
-        expect(near, "gets through\n").await;
-    }
-    fixture.until("both losses", |counters| counters.messages_dropped == 2).await;
-    fixture.publish(&[]);
-    for (near, far) in &mut pairs {
-        send(near, "after\n").await;
-        expect(far, "after\n").await;
+async fn a_block_in_either_direction_expires_user_timeouts_and_keepalive() {
+    for (framing, from, to) in [(Framing::Lines, "n1", "n2"), (Framing::Opaque, "n2", "n1")] {
+        let fixture = fixture(framing, true).await;
+        let (mut writing, mut far_of_writing) = fixture.connected().await;
+        let (_near_of_idle, mut idle) = fixture.connected().await;
+        fixture.publish(&[(from, to, F1, Effect::Block)]);
+
+        setsockopt(&writing, sockopt::TcpUserTimeout, &300).unwrap();
+        send(&mut writing, "lost\n").await;
+        setsockopt(&idle, sockopt::KeepAlive, &true).unwrap();
+        setsockopt(&idle, sockopt::TcpKeepCount, &1).unwrap();
+        setsockopt(&idle, sockopt::TcpKeepInterval, &1).unwrap();
+        setsockopt(&idle, sockopt::TcpKeepIdle, &1).unwrap();
+        assert_eq!(end_of(&mut writing).await, Some(std::io::ErrorKind::TimedOut));
+        assert_eq!(end_of(&mut idle).await, Some(std::io::ErrorKind::TimedOut));
+        assert!(fixture.network.counters(F1).messages_dropped >= 2);
+        assert_eq!(fixture.network.not_covered(), None);
+
+        fixture.publish(&[]);
+        assert_eq!(end_of(&mut far_of_writing).await, RESET, "the heal reveals the lost end");
     }
 }
 
@@ -205,60 +209,45 @@ async fn a_withheld_message_is_overtaken_only_on_a_lossy_link() {
 }
 
 #[tokio::test]
-async fn a_two_way_block_loses_both_directions() {
-    let fixture = fixture(Framing::LengthPrefix, true).await;
-    let (mut near, mut far) = fixture.connected().await;
-    fixture.publish(&[("n1", "n2", F1, Effect::Block), ("n2", "n1", F1, Effect::Block)]);
-    send(&mut near, b"\0\0\0\x03abc").await;
-    send(&mut far, b"\0\0\0\x03def").await;
-    fixture.until("both losses", |counters| counters.messages_dropped == 2).await;
-    fixture.publish(&[]);
-    send(&mut near, b"\0\0\0\x01x").await;
-    expect(&mut far, b"\0\0\0\x01x").await;
-    send(&mut far, b"\0\0\0\x01y").await;
-    expect(&mut near, b"\0\0\0\x01y").await;
+async fn a_blocked_connection_resumes_without_loss_after_its_backoff() {
+    for framing in [Framing::Lines, Framing::Opaque] {
+        let fixture = fixture(framing, true).await;
+        let (mut near, mut far) = fixture.connected().await;
+        send(&mut near, "one\n").await;
+        expect(&mut far, "one\n").await;
+        let idle = fixture.network.backoff().await.unwrap();
+
+        fixture.publish(&[("n1", "n2", F1, Effect::Block), ("n2", "n1", F1, Effect::Block)]);
+        send(&mut near, "two\n").await;
+        send(&mut far, "back\n").await;
+        with_timeout("a longer timer", async {
+            while fixture.network.backoff().await.unwrap() < 3 * idle {}
+        })
+        .await;
+        assert!(fixture.network.counters(F1).messages_dropped >= 2);
+        assert_eq!(far.try_read(&mut [0]).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+
+        fixture.publish(&[]);
+        expect(&mut far, "two\n").await;
+        expect(&mut near, "back\n").await;
+    }
 }
 
 #[tokio::test]
-async fn a_blocked_opaque_stream_resumes_without_loss() {
-    let fixture = fixture(Framing::Opaque, true).await;
-    let (mut near, mut far) = fixture.connected().await;
-    send(&mut near, "one").await;
-    expect(&mut far, "one").await;
-    fixture.publish(&[("n1", "n2", F1, Effect::Block)]);
-    send(&mut near, "two").await;
-    let held = fixture.until("held bytes", |counters| counters.bytes_held > 0).await;
-    assert_eq!((held.bytes_held, held.messages_dropped), (3, 0));
-    // While the chunk is held, the reverse direction still flows.
-    send(&mut far, "back").await;
-    expect(&mut near, "back").await;
-    send(&mut near, "three").await;
-    let mut nothing = [0; 1];
-    assert_eq!(far.try_read(&mut nothing).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
-    fixture.publish(&[]);
-    expect(&mut far, "twothree").await;
-    fixture.until("the blocked time", |counters| counters.stall_ns > 0).await;
-}
-
-#[tokio::test]
-async fn a_dial_on_a_stream_link_waits_for_both_directions() {
+async fn a_connect_waits_for_both_directions() {
     for blocked in [("n1", "n2"), ("n2", "n1")] {
         let fixture = fixture(Framing::Opaque, false).await;
         fixture.publish(&[(blocked.0, blocked.1, F1, Effect::Block)]);
-        let mut near = fixture.dial().await;
-        send(&mut near, "hello").await;
-        fixture.until("a held dial", |counters| counters.dials_held == 1).await;
-        let mut quitter = fixture.dial().await;
-        send(&mut quitter, "never mind").await;
-        fixture.until("another", |counters| counters.dials_held == 2).await;
-        drop(quitter);
+        let mut dial = std::pin::pin!(fixture.connected());
+        tokio::select! {
+            _ = &mut dial => panic!("connected through a block"),
+            _ = fixture.until("a dropped SYN", |counters| counters.dials_held > 0) => {}
+        }
+
         fixture.publish(&[]);
-        let (mut far, _) = with_timeout("the dial", fixture.n2_peers.accept()).await.unwrap();
+        let (mut near, mut far) = dial.await;
+        send(&mut near, "hello").await;
         expect(&mut far, "hello").await;
-        // The connection that was closed while its dial was held never reaches n2.
-        let (mut near, mut far) = fixture.connected().await;
-        send(&mut near, "next").await;
-        expect(&mut far, "next").await;
     }
 }
 
@@ -395,7 +384,7 @@ async fn fin_and_rst_wait_while_the_link_is_blocked() {
     drop(closing);
     resetting.set_zero_linger().unwrap();
     drop(resetting);
-    fixture.until("the loss", |counters| counters.messages_dropped == 1).await;
+    fixture.until("the losses", |counters| counters.messages_dropped >= 3).await;
     let mut nothing = [0; 1];
     for far in [&mut far_of_closing, &mut far_of_resetting] {
         assert_eq!(far.try_read(&mut nothing).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
@@ -435,22 +424,8 @@ async fn a_cut_resets_open_connections_and_refuses_new_ones_until_healed() {
     assert_eq!(fixture.network.counters(F1).connections_cut, 2);
 }
 
-/// Recent kernels allow socket filters on TCP sockets only with `CAP_NET_ADMIN`.
-fn can_filter_tcp() -> bool {
-    use nix::libc;
-
-    let socket = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let mut drop_all = libc::sock_filter { code: libc::BPF_RET as u16, jt: 0, jf: 0, k: 0 };
-    let program = libc::sock_fprog { len: 1, filter: &raw mut drop_all };
-    let (fd, value, length) =
-        (socket.as_raw_fd(), (&raw const program).cast(), size_of_val(&program) as _);
-    // SAFETY: the kernel reads only the program and its instruction, which outlive the call.
-    unsafe { libc::setsockopt(fd, libc::SOL_SOCKET, libc::SO_ATTACH_FILTER, value, length) == 0 }
-}
-
 #[tokio::test]
 async fn a_healed_half_open_connection_is_reset_by_a_write_or_a_keepalive_probe() {
-    use nix::sys::socket::{setsockopt, sockopt};
     for writes in [true, false] {
         let fixture = fixture(Framing::Opaque, false).await;
         let (mut near, mut far) = fixture.connected().await;
@@ -460,11 +435,6 @@ async fn a_healed_half_open_connection_is_reset_by_a_write_or_a_keepalive_probe(
         assert_eq!(end_of(&mut near).await, RESET);
         assert_eq!(fixture.network.counters(F1).connections_half_open, 1);
         fixture.publish(&[]);
-        if !can_filter_tcp() {
-            assert_eq!(end_of(&mut far).await, RESET, "without a filter, the heal resets");
-            let _ = writeln!(std::io::stderr(), "SKIPPED a silent half-open end: no CAP_NET_ADMIN");
-            return;
-        }
 
         let _reconnected = fixture.connected().await;
         assert!(far.take_error().unwrap().is_none(), "a silent end is not notified");
@@ -484,7 +454,7 @@ async fn a_cut_resets_a_blocked_flow() {
     let (mut near, mut far) = fixture.connected().await;
     fixture.publish(&[("n1", "n2", F1, Effect::Block)]);
     send(&mut near, "held").await;
-    fixture.until("held bytes", |counters| counters.bytes_held > 0).await;
+    fixture.until("a dropped segment", |counters| counters.messages_dropped > 0).await;
     assert_eq!(fixture.network.cut(&[(id("n1"), id("n2"))], F2), 1);
     assert_eq!(end_of(&mut far).await, RESET);
     assert_eq!(end_of(&mut near).await, RESET);

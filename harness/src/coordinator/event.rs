@@ -159,6 +159,9 @@ pub enum Event {
     Quiet(std::time::Duration),
     /// The reply to [`Action::Count`]: a fault's effects on messages and connections so far.
     Counted { fault: FaultId, counters: FaultCounters },
+    /// The reply to [`Action::MeasureBackoff`]: the time until every TCP connection has
+    /// retransmitted.
+    Backoff(std::time::Duration),
     /// A node wrote a trace event. Reported only while [`super::Coordinator::armed`] asks for it.
     /// In lockstep it arrives before the node's next effect; in real time, as soon as it is read.
     Traced {
@@ -276,6 +279,8 @@ pub enum Action {
     PublishLinks(LinkTable),
     /// Request a fault's counters. `Counted` is reported after the other actions of this batch.
     Count(FaultId),
+    /// Request one [`Event::Backoff`].
+    MeasureBackoff,
     /// Write to the history.
     Invoke(Invoke),
     /// Write to the history.
@@ -382,6 +387,8 @@ pub enum Note {
     Obstacle(String),
     /// The faults leave no connected majority, for the first time.
     MajorityLost,
+    /// After a heal, connections may stay silent for this period.
+    Backoff(std::ops::Range<Nanos>),
     Unclear(Vec<crate::manifest::UnclearOutput>),
     /// The cluster serves; the workload begins.
     WorkloadBegan,

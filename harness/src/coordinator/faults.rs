@@ -1,5 +1,6 @@
 //! Injects due faults, heals them, and records their effects ([`evidence`]).
 
+mod backoff;
 mod directed;
 mod evidence;
 mod hangs;
@@ -69,6 +70,7 @@ pub struct Faults {
     source: Source,
     clients: Vec<NodeId>,
     active: BTreeMap<FaultId, ActiveFault>,
+    backoff: Option<backoff::Backoff>,
     /// The end of the quiet period that tests have asked for.
     quiet_until: Option<Nanos>,
     /// Whether a difference of states is being confirmed.
@@ -173,6 +175,7 @@ impl Faults {
             source,
             clients: (0..clients.count).map(client_name).collect(),
             active: BTreeMap::new(),
+            backoff: None,
             quiet_until: None,
             is_suspended: false,
             is_closed: false,
@@ -252,11 +255,13 @@ impl Faults {
         let flap = self.active.values().filter_map(|fault| Some(fault.flap?.until)).min();
         let round = self.active.values().filter_map(|it| it.rounds.as_ref()?.next_wakeup()).min();
         let due = [self.queue.next_wakeup(), self.restarts.next_wakeup(), self.traps.next_wakeup()];
-        [heal, flap, round].into_iter().chain(due).flatten().min()
+        let backoff = self.backoff.and_then(backoff::Backoff::end);
+        [heal, flap, round, backoff].into_iter().chain(due).flatten().min()
     }
 
     /// Heals expired faults, and injects due ones.
     pub fn advance(&mut self, now: Nanos, nodes: &mut Nodes, out: &mut Vec<Action>) {
+        self.expire_backoff(now);
         for id in Vec::from_iter(self.operator.actions.given_up.keys().copied()) {
             self.end(now, Some(id));
         }
@@ -388,8 +393,9 @@ impl Faults {
         self.active.values().any(|it| matches!(it.effect_state, EffectState::ExtendedUntil(_)))
     }
 
+    /// Whether no fault is active, and no connection still backs off from one.
     pub fn is_healed(&self) -> bool {
-        self.active.is_empty()
+        self.active.is_empty() && self.backoff.is_none()
     }
 
     /// At shutdown: discards pending faults, and records the active ones as ended with the run.
@@ -449,6 +455,7 @@ impl Faults {
         if !fault.links.is_empty() {
             out.push(Action::PublishLinks(self.table()));
             out.push(Action::Count(id));
+            self.begin_backoff(&fault, now, out);
         }
         for (node, _) in fault.clocks.iter().cloned() {
             // Another clock fault may still be active on this node.

@@ -554,6 +554,7 @@ impl Coordinator {
 
             Event::Quiet(period) => self.faults.keep_quiet(now, period),
             Event::Counted { fault, counters } => self.faults.counted(fault, &counters, now, out),
+            Event::Backoff(length) => self.faults.backoff_measured(now, length, out),
             Event::Traced { node, event, late } => {
                 if self.faults.plan.follows_elections {
                     self.nodes.traced(&node, &event);

@@ -129,6 +129,8 @@ pub struct FaultPlan {
     pub records_leaders: bool,
     /// Whether trace events name the leader, because nodes have no `status`.
     pub follows_elections: bool,
+    /// Whether a blocked link drops the segments of the kernel's TCP, which then backs off.
+    pub has_backoff: bool,
 }
 
 /// The kind of a run's fault schedule. Scripted faults are injected under each.

@@ -14,9 +14,12 @@ const INSIDE: &str = "eth0";
 const OUTSIDE: &str = "others";
 const PREFIX_LENGTH: u8 = 24;
 
-/// Creates both namespaces and stays in the proxy namespace. Returns the node namespace, and a
-/// sock_diag socket and `/proc/net/sockstat` inside it.
-pub(crate) fn create(own: Ipv4Addr, others: &[Ipv4Addr]) -> Result<[OwnedFd; 3], (Errno, String)> {
+/// A value for `SO_MARK`; see [`add_blackhole`].
+pub(crate) const BLACKHOLE_MARK: u32 = 1;
+
+/// Creates both namespaces and stays in the proxy namespace. Returns the node namespace, a
+/// sock_diag socket and `/proc/net/sockstat` inside it, and a sock_diag socket of the other.
+pub(crate) fn create(own: Ipv4Addr, others: &[Ipv4Addr]) -> Result<[OwnedFd; 4], (Errno, String)> {
     let failed = |what: &'static str| move |errno: Errno| (errno, format!("cannot {what}"));
     let namespace = || {
         let file = File::open("/proc/self/ns/net").map(OwnedFd::from);
@@ -47,7 +50,13 @@ pub(crate) fn create(own: Ipv4Addr, others: &[Ipv4Addr]) -> Result<[OwnedFd; 3],
     }
     netlink::add_address(INSIDE, own, PREFIX_LENGTH).map_err(failed("set the node's address"))?;
     setns(&outer, network).map_err(failed("leave the node's namespace"))?;
-    Ok([inner, sock_diag, sockstat.into()])
+    let outer_sock_diag = open_sock_diag().map_err(failed("open a sock_diag socket"))?;
+    Ok([inner, sock_diag, sockstat.into(), outer_sock_diag])
+}
+
+/// Makes the current namespace drop the packets of sockets that have [`BLACKHOLE_MARK`].
+pub(crate) fn add_blackhole() -> nix::Result<()> {
+    netlink::add_blackhole_rule(BLACKHOLE_MARK)
 }
 
 /// Opens a sock_diag socket in the current namespace.

@@ -1,6 +1,7 @@
 //! The fault schedule of a system with a confirmation depth: short faults, separated by quiet
 //! periods.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use checker::families::Confirmation;
@@ -54,8 +55,13 @@ pub fn keep_connections(plan: &mut Plan) {
 }
 
 /// Whether the recorded faults stayed within the promises. A fault that was never healed lasted
-/// until `end_ns`.
-pub fn are_tolerated(promised: Confirmation, faults: &[FaultEvent], end_ns: u64) -> bool {
+/// until `end_ns`, and TCP's `backoffs` prolong the partitions that they follow.
+pub fn are_tolerated(
+    promised: Confirmation,
+    faults: &[FaultEvent],
+    backoffs: &[Range<u64>],
+    end_ns: u64,
+) -> bool {
     let delays_blocks = |it: &&FaultEvent| {
         !matches!(Group::of_fault(&it.fault), Some(Group::Clock | Group::ClientLinks))
     };
@@ -71,7 +77,10 @@ pub fn are_tolerated(promised: Confirmation, faults: &[FaultEvent], end_ns: u64)
             FaultOp::Evidence | FaultOp::Skip => {}
         }
     }
-    promised.tolerates(spans.into_values().collect())
+
+    let backoffs =
+        backoffs.iter().map(|it| Duration::from_nanos(it.start)..Duration::from_nanos(it.end));
+    promised.tolerates(spans.into_values().chain(backoffs).collect())
 }
 
 #[cfg(test)]
@@ -83,7 +92,7 @@ mod tests {
         let is_tolerated = |plan: &Plan| {
             let mut inject = FaultEvent::new(0, 0, FaultOp::Inject, "partition-one");
             inject.params.clone_from(&plan.params);
-            are_tolerated(Confirmation::new(6, Duration::from_secs(1)), &[inject], 1)
+            are_tolerated(Confirmation::new(6, Duration::from_secs(1)), &[inject], &[], 1)
         };
         let links = |effect| FaultAction::Links(vec![("n1".into(), "n2".into(), effect)]);
         let plan = |effect| Plan::with_notes(Vec::new(), Default::default(), links(effect));
@@ -107,7 +116,7 @@ mod tests {
                         FaultEvent::new(due.id, time.as_nanos() as u64, op, "partition-one")
                     })
                 });
-                are_tolerated(promised, &events.collect::<Vec<_>>(), u64::MAX)
+                are_tolerated(promised, &events.collect::<Vec<_>>(), &[], u64::MAX)
             };
             assert!((0..20).all(|seed| is_tolerated(seed, interval, duration)));
             assert!(!is_tolerated(1, interval / 2, duration));

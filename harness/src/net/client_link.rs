@@ -16,8 +16,9 @@ use super::connection::{Broken, ClientSide, proxy_connection};
 use super::counters::LiveCounters;
 use super::effect::{FaultId, Link};
 use super::limits;
+use super::links::LinkState;
 use super::route::Route;
-use super::shared::{LinkState, Registration, Shared};
+use super::shared::{Registration, Shared};
 
 /// The connection failed, so nothing was sent.
 #[derive(Debug, thiserror::Error)]

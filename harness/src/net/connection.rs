@@ -12,9 +12,11 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 
 use super::counters::LiveCounters;
+use super::firewall::Filtered;
 use super::flow::{Flow, FlowEnd};
 use super::half_open;
-use super::shared::{CutReason, LinkState, Shared};
+use super::links::LinkState;
+use super::shared::{CutReason, Shared};
 
 /// One side of a connection.
 pub(super) trait Side: Send {
@@ -46,7 +48,7 @@ pub(super) enum Broken {
     Cut,
 }
 
-impl Side for TcpStream {
+impl Side for Filtered<TcpStream> {
     type Reader<'a> = tokio::net::tcp::ReadHalf<'a>;
     type Writer<'a> = tokio::net::tcp::WriteHalf<'a>;
 
@@ -55,13 +57,13 @@ impl Side for TcpStream {
     }
 
     fn into_socket(self) -> Option<TcpStream> {
-        Some(self)
+        Some(self.release())
     }
 
     fn finish(self) {
         let linger = nix::libc::linger { l_onoff: 0, l_linger: 0 };
         // This fails only if the socket is gone.
-        let _ = setsockopt(&self, sockopt::Linger, &linger);
+        let _ = setsockopt(&*self, sockopt::Linger, &linger);
     }
 
     fn reset(self, _why: Broken) {
@@ -136,9 +138,10 @@ pub(super) async fn proxy_connection<S: Side>(
     shared: &Arc<Shared>,
     (forward, reverse): (&Arc<LinkState>, &Arc<LinkState>),
     mut near: S,
-    mut far: TcpStream,
+    far: TcpStream,
     cut: &mut oneshot::Receiver<CutReason>,
 ) {
+    let mut far = shared.firewall.connection(far, reverse, forward);
     let end = tokio::select! {
         biased;
         why = &mut *cut => Err(why.ok()),
@@ -170,7 +173,7 @@ pub(super) async fn proxy_connection<S: Side>(
             // Keep the socket of the link's receiver. The sender's side is dropped, which resets
             // it.
             let (links, survivor) = match link == forward.index {
-                true => ([forward, reverse], Some(far)),
+                true => ([forward, reverse], far.into_socket()),
                 false => ([reverse, forward], near.into_socket()),
             };
             if let Some(socket) = survivor {

@@ -19,10 +19,11 @@ use super::counters::LiveCounters;
 use super::effect::{Delivery, FaultId};
 use super::io_threads;
 use super::limits;
+use super::links::{LinkState, Published};
 use super::netns::NetNamespace;
 use super::record::{MessageFate, MessageRecord, message_kind};
 use super::rule::Fate;
-use super::shared::{LinkState, Published, Shared};
+use super::shared::Shared;
 
 /// How a flow ended.
 #[derive(Debug)]

@@ -15,7 +15,8 @@ use tokio::time::{sleep, timeout};
 
 use super::effect::FaultId;
 use super::limits;
-use super::shared::{CutReason, LinkState, Registration, Shared};
+use super::links::LinkState;
+use super::shared::{CutReason, Registration, Shared};
 use super::socket_filter::{drop_incoming, drops};
 
 /// Holds the socket until its RST is due. `link` leads to the surviving node.
@@ -34,13 +35,14 @@ pub(super) async fn hold(
         // Attach the filter only after the node has acknowledged all data. If the filter dropped an
         // ACK, the proxy would retransmit, and that restarts the node's keepalive timer.
         let _ = timeout(limits::DELAYED_ACK_MAX, until(|| !has_unacked_data(&socket))).await;
-        let before = drops(&socket).filter(|_| drop_incoming(&socket, true));
+        let before = drops(socket.as_fd()).filter(|_| drop_incoming(socket.as_fd(), true).is_ok());
         let mut table = shared.table.subscribe();
         let _ =
             table.wait_for(|it| it.rules(link.index).half_open_by().all(|by| by != fault)).await;
         // Without the filter or the drop counter, keepalive probes cannot be detected, so the
         // connection is reset at the heal.
-        let has_sent = || before.is_none() || drops(&socket) != before || is_readable(&socket);
+        let has_sent =
+            || before.is_none() || drops(socket.as_fd()) != before || is_readable(&socket);
         let _ = timeout(limits::HALF_OPEN_MAX, until(has_sent)).await;
         shared.unblocked(&[&link, &reverse], |_| {}).await;
     };

@@ -44,8 +44,14 @@ pub(super) const KINDS_INTERNED_MAX: usize = 32;
 pub(super) const BREACHES_MAX: usize = 16;
 /// Longest wait for a node's delayed ACK; Linux's `TCP_DELACK_MAX` is 200 ms.
 pub(super) const DELAYED_ACK_MAX: Duration = Duration::from_millis(250);
-/// How often a filtered listener is checked for dropped SYNs.
-pub(super) const DROPPED_SYN_POLL: Duration = Duration::from_millis(50);
+/// After a heal, a proxy probes an idle connection at this interval, in seconds.
+pub(super) const KEEPALIVE_S: u32 = 1;
+/// Linux's maximum for `TCP_KEEPCNT`.
+pub(super) const KEEPALIVE_PROBES_MAX: u32 = 127;
+/// The time for a retransmission to cross the proxy, and for the backlog to follow it.
+pub(super) const RETRANSMISSION_SLACK: Duration = Duration::from_millis(200);
+/// The number of a peer's former ports on which a partition still drops SYNs.
+pub(super) const CLOSED_PORTS_KEPT: usize = 64;
 /// How often a half-open connection is checked for segments.
 pub(super) const HALF_OPEN_POLL: Duration = Duration::from_millis(25);
 /// A silent half-open connection is reset this long after the heal, to free its descriptor.

@@ -1,21 +1,19 @@
 //! The TCP listeners that stand in for a peer in a node's proxy namespace (see [`super::netns`]).
 //!
-//! A listener is open only while the peer listens on that port. While either link is blocked, a
-//! socket filter drops incoming SYNs, so that a connect times out as in a real partition.
+//! A listener is open while the peer listens on that port, so that a closed port refuses
+//! connections. It is also open while either link is blocked: it then drops SYNs, so that a connect
+//! times out whether or not the peer is alive.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddrV4;
 use std::sync::Arc;
 
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 
-use super::counters::LiveCounters;
 use super::limits;
 use super::netns::NetNamespace;
 use super::proxy::Proxy;
-use super::socket_filter::{drop_incoming, drops};
 
 /// The listeners for all TCP ports of one peer.
 pub(super) struct PeerListeners {
@@ -31,10 +29,11 @@ pub(super) struct PeerListeners {
 }
 
 impl PeerListeners {
-    /// Runs a [`ProxyListener`] for each declared port, and for any other while the peer listens on
-    /// it.
+    /// Runs a [`ProxyListener`] for each declared port, and for any other on which the peer listens
+    /// or recently did.
     pub(super) async fn run(mut self) {
         let (mut tasks, mut open) = (JoinSet::new(), BTreeMap::<u16, AbortHandle>::new());
+        let mut closed = VecDeque::new();
         loop {
             let mut wanted = self.declared.clone();
             // Without sock_diag, the set contains every port. Then only the declared ports get
@@ -43,7 +42,17 @@ impl PeerListeners {
             wanted.extend(
                 Some(&*self.ports.borrow_and_update()).filter(is_known).into_iter().flatten(),
             );
-            open.extract_if(.., |port, _| !wanted.contains(port)).for_each(|(_, it)| it.abort());
+
+            closed.retain(|port| !wanted.contains(port));
+            for port in open.keys().filter(|port| !wanted.contains(port)) {
+                if !closed.contains(port) {
+                    closed.push_back(*port);
+                }
+            }
+            for port in closed.drain(..closed.len().saturating_sub(limits::CLOSED_PORTS_KEPT)) {
+                open.remove(&port).inspect(AbortHandle::abort);
+            }
+
             for port in wanted {
                 open.entry(port).or_insert_with(|| {
                     let listener = ProxyListener {
@@ -90,23 +99,19 @@ impl Drop for StandIn<'_> {
 }
 
 impl ProxyListener {
-    /// Opens and closes the listener whenever the peer does.
+    /// Opens and closes the listener as the peer's ports and the links change.
     async fn run(mut self) {
-        let port = self.address.port();
+        let (proxy, peer) = (Arc::clone(&self.proxy), Arc::clone(&self.peer));
         loop {
-            if self.ports.wait_for(|ports| ports.contains(&port)).await.is_err() {
-                return;
-            }
+            self.until_needed(true).await;
             match self.netns.listen(self.address).await {
                 Ok(listener) => {
-                    let _stand_in = StandIn::new(&self.peer, port);
-                    let has_closed = async {
-                        let _ = self.ports.wait_for(|ports| !ports.contains(&port)).await;
-                    };
+                    let listener = proxy.filter(listener);
+                    let _stand_in = StandIn::new(&peer, self.address.port());
                     tokio::select! {
-                        () = Arc::clone(&self.proxy).accept(&listener) => return,
-                        () = self.proxy.filter_while_blocked(&listener) => return,
-                        () = has_closed => {}
+                        biased;
+                        () = self.until_needed(false) => {}
+                        () = Arc::clone(&proxy).accept(&listener) => return,
                     }
                 }
                 Err(error) => {
@@ -117,33 +122,22 @@ impl ProxyListener {
             }
         }
     }
-}
 
-impl Proxy {
-    /// Drops the listener's SYNs while either link is blocked, and counts them.
-    async fn filter_while_blocked(&self, listener: &TcpListener) {
-        let mut table = self.shared.table.subscribe();
-        let (mut filtered_by, mut counted) = (None, 0);
+    /// Waits until the listener is needed, or with `false`, until it no longer is.
+    async fn until_needed(&mut self, awaited: bool) {
+        let Proxy { shared, forward, reverse, .. } = &*self.proxy;
+        let mut table = shared.table.subscribe();
         loop {
-            let dropped = drops(listener).unwrap_or(counted);
-            if let Some(fault) = filtered_by {
-                let new = dropped.wrapping_sub(counted).into();
-                LiveCounters::add(&self.shared.counters.of(fault).dials_held, new);
+            let is_listening = self.ports.borrow_and_update().contains(&self.address.port());
+            let is_blocked = table.borrow_and_update().blocked_by(&[forward, reverse]).is_some();
+            if (is_listening || is_blocked) == awaited {
+                return;
             }
-            counted = dropped;
-            let blocked_by = {
-                let now = table.borrow_and_update();
-                [&self.forward, &self.reverse]
-                    .iter()
-                    .find_map(|link| now.rules(link.index).blocked_by())
-            };
-            if blocked_by.is_some() != filtered_by.is_some() {
-                drop_incoming(listener, blocked_by.is_some());
-            }
-            filtered_by = blocked_by;
+
+            // `self` keeps both senders alive.
             tokio::select! {
-                changed = table.changed() => if changed.is_err() { return },
-                () = tokio::time::sleep(limits::DROPPED_SYN_POLL), if filtered_by.is_some() => {}
+                _ = self.ports.changed() => {}
+                _ = table.changed() => {}
             }
         }
     }

@@ -11,22 +11,26 @@
 //! through the coordinator.
 //!
 //! Guarantees: only a rule loses, truncates or reorders data; a reset is forwarded as a reset, and
-//! a FIN as a FIN; a rule on a->b does not affect b->a; a new table applies to existing connections
-//! too.
+//! a FIN as a FIN; a new table applies to existing connections too. A rule on a->b does not affect
+//! b->a, except that a block also drops TCP's ACKs.
 //!
-//! Not modelled: packets, congestion, and reordering of bytes within a connection.
+//! Not modelled: congestion, the loss of single packets, and reordering of bytes within a
+//! connection.
 
 mod added_latency;
 mod address;
+mod backoff;
 mod client_link;
 mod connection;
 mod counters;
 pub(crate) mod descriptors;
 mod effect;
+mod firewall;
 mod flow;
 mod half_open;
 mod io_threads;
 mod limits;
+mod links;
 mod listener;
 mod mitm;
 pub mod netns;

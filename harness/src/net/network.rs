@@ -1,8 +1,10 @@
 //! The TCP network of a run: starts the proxies, publishes link tables, and reports counters.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use protocol::NodeId;
 use protocol::framing::Framing;
@@ -11,10 +13,13 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 
 use super::address::{AddressError, Addresses, NodeAddresses, Subnet, lay_out};
+use super::backoff::Sockets;
 use super::client_link::{self, ClientConnection, ConnectError};
 use super::counters::{CounterRegistry, FaultCounters, LiveCounters};
 use super::effect::{Delivery, FaultId, Link};
+use super::firewall::{Firewall, Support};
 use super::io_threads::IoThreads;
+use super::links::{LinkState, Published};
 use super::listener::PeerListeners;
 use super::netns::{CLIENTS, NetNamespace};
 use super::ports::{Ports, Protocol};
@@ -22,7 +27,7 @@ use super::proxy::Proxy;
 use super::record::MessageRecord;
 use super::route::{DirectRoute, Route};
 use super::rule::CompiledRules;
-use super::shared::{CutReason, FramingBreach, LinkState, OpenConnections, Published, Shared};
+use super::shared::{CutReason, FramingBreach, OpenConnections, Shared};
 use super::table::{LinkTable, TableError};
 use super::tap::{Rewrite, Tap};
 use super::udp_proxy::UdpProxy;
@@ -72,10 +77,10 @@ pub enum NetError {
     Address(#[from] AddressError),
     /// A listener could not be registered with the runtime.
     #[error("the proxy listener for {link} cannot be used: {source}")]
-    Listener { link: Link, source: std::io::Error },
+    Listener { link: Link, source: io::Error },
     /// The I/O threads could not be started.
     #[error("cannot start threads for the network: {0}")]
-    IoThreads(std::io::Error),
+    IoThreads(io::Error),
     /// Two endpoints have the same name.
     #[error("duplicate name {0} among nodes and clients")]
     DuplicateName(NodeId),
@@ -95,6 +100,7 @@ pub struct Network {
     /// The route to each node's client port.
     routes: BTreeMap<NodeId, Route>,
     udp_proxy: Option<Arc<UdpProxy>>,
+    sockets: Sockets,
     /// The client program's endpoint name.
     program: Option<NodeId>,
     _subnet: Option<Subnet>,
@@ -128,6 +134,7 @@ impl Network {
             }
         }
 
+        let (sockets, support) = placement.sockets();
         let (addresses, listeners, namespaces, subnet) = match placement {
             Placement::Loopback(subnet) => {
                 let (addresses, listeners) = lay_out(&subnet, &nodes)?;
@@ -144,16 +151,19 @@ impl Network {
         let framing = if is_mixed { Framing::Opaque } else { framing };
         let program = namespaces.iter().find_map(|it| it.clients.as_ref()).map(|(name, _)| name);
         let links = all_links(&nodes, &clients, program, framing, lossy);
-        let published = compile(&links, &LinkTable::new(), seed);
+        let published = Arc::new(compile(&links, &LinkTable::new(), seed));
+        let counters = Arc::new(CounterRegistry::default());
+        let firewall = Firewall::new(Arc::clone(&published), Arc::clone(&counters), support);
 
         let shared = Arc::new(Shared {
             clock: Box::new(clock),
             sink,
-            table: watch::Sender::new(Arc::new(published)),
+            table: watch::Sender::new(published),
             links,
             namespaces: namespaces.as_ref().map(|it| it.nodes.clone()).unwrap_or_default(),
             open: OpenConnections::default(),
-            counters: CounterRegistry::default(),
+            counters,
+            firewall: Arc::new(firewall),
             mitm: Mutex::default(),
             breaches: Mutex::new(Vec::new()),
             senders: Default::default(),
@@ -173,6 +183,7 @@ impl Network {
             publishing: Mutex::new(()),
             routes: BTreeMap::new(),
             udp_proxy: None,
+            sockets,
             program: None,
             _subnet: subnet,
         };
@@ -197,7 +208,8 @@ impl Network {
         if let Some(namespaces) = namespaces {
             network.start_listeners(&namespaces, &alive);
             let ports = namespaces.ports.of(Protocol::Udp).collect();
-            network.udp_proxy = Some(UdpProxy::begin(&network.shared, &namespaces.nodes, ports));
+            network.udp_proxy =
+                Some(UdpProxy::begin(&network.shared, namespaces.all().collect(), ports));
             network.program = namespaces.clients.map(|(name, _)| name);
         }
         Ok(network)
@@ -216,10 +228,9 @@ impl Network {
 
     /// Starts listeners for every node in the namespaces of its peers and of the client program.
     fn start_listeners(&mut self, namespaces: &Namespaces, alive: &mpsc::Sender<()>) {
-        let clients = namespaces.clients.iter().map(|(name, netns)| (name, netns));
-        for (from, netns) in namespaces.nodes.iter().chain(clients) {
-            for (to, target) in namespaces.nodes.iter().filter(|(to, _)| *to != from) {
-                let Some((forward, reverse)) = self.shared.pair(from, to) else { continue };
+        for (from, netns) in namespaces.all() {
+            for (to, target) in namespaces.nodes.iter().filter(|(to, _)| **to != from) {
+                let Some((forward, reverse)) = self.shared.pair(&from, to) else { continue };
                 target.stand_ins.send_modify(|it| it.peers += 1);
                 let (shared, alive) = (Arc::clone(&self.shared), alive.clone());
                 let (from, far) = (netns.address, Arc::clone(target));
@@ -231,7 +242,7 @@ impl Network {
                         target: Route::Namespace { netns: Arc::clone(&far), from, port },
                         alive: alive.clone(),
                     }),
-                    netns: Arc::clone(netns),
+                    netns: Arc::clone(&netns),
                     peer: Arc::clone(target),
                     ports: target.ports(),
                     declared: namespaces.ports.of(Protocol::Tcp).collect(),
@@ -261,6 +272,7 @@ impl Network {
         let shared = Arc::clone(&self.shared);
         let target = Route::Loopback(target.peer);
         let proxy = Arc::new(Proxy { shared, forward, reverse, target, alive });
+        let listener = proxy.filter(listener);
         self.acceptors.push(tokio::spawn(async move { proxy.accept(&listener).await }));
         Ok(())
     }
@@ -296,6 +308,8 @@ impl Network {
         }
         let _order = self.publishing.lock().unwrap_or_else(PoisonError::into_inner);
         let published = Arc::new(compile(&self.shared.links, table, self.seed));
+        // The firewall comes first, because a woken flow sends its backlog at once.
+        self.shared.firewall.apply(&published);
         let previous = self.shared.table.send_replace(Arc::clone(&published));
         self.make_half_open(&previous, &published);
         let cuts: BTreeMap<usize, FaultId> = published
@@ -348,9 +362,33 @@ impl Network {
 
     /// A fault's effects so far.
     pub fn counters(&self, fault: FaultId) -> FaultCounters {
+        self.shared.firewall.count();
         let mut counters = self.shared.counters.snapshot(fault);
         counters += self.shared.mitm.lock().unwrap_or_else(PoisonError::into_inner).counters(fault);
         counters
+    }
+
+    /// Measures the time until every connection has retransmitted the segments that a block dropped.
+    pub fn backoff(&self) -> impl Future<Output = io::Result<Duration>> + use<> {
+        let (sockets, drops_segments) = (self.sockets.clone(), self.shared.firewall.is_supported());
+        async move {
+            match drops_segments {
+                // The kernel walks its whole table of connections, for milliseconds per namespace.
+                true => tokio::task::spawn_blocking(move || sockets.backoff()).await?,
+                false => Ok(Duration::ZERO),
+            }
+        }
+    }
+
+    /// The effects that the faults so far did not have on this host.
+    pub fn not_covered(&self) -> Option<String> {
+        let why = self.shared.firewall.failure()?;
+        Some(format!("TCP timeouts and keepalive during partitions, because {why}"))
+    }
+
+    /// Describes a loss of data that no fault asked for, if there was one since the last call.
+    pub fn take_overflow(&self) -> Option<String> {
+        self.udp_proxy.as_ref()?.take_loss()
     }
 
     /// Connects a client to a node. This waits while either link is blocked, so callers need a
@@ -444,7 +482,34 @@ impl Drop for Network {
     }
 }
 
+impl Placement {
+    /// Where the run's sockets are, and which of their segments can be dropped.
+    fn sockets(&self) -> (Sockets, Support) {
+        let (sockets, has_blackhole) = match self {
+            Placement::Loopback(subnet) => (Sockets::Loopback(subnet.ip(0)), false),
+            Placement::Namespaces(namespaces) => {
+                let all: Vec<_> = namespaces.all().map(|(_, netns)| netns).collect();
+                let has_blackhole = all.iter().all(|netns| netns.has_blackhole);
+                (Sockets::Namespaces(all), has_blackhole)
+            }
+        };
+
+        // A backoff of unknown length would look like a node that does not recover.
+        let support = match Sockets::check() {
+            Err(error) => Support::None(format!("this host lacks sock_diag ({error})")),
+            Ok(()) if has_blackhole => Support::IncomingAndOutgoing,
+            Ok(()) => Support::Incoming,
+        };
+        (sockets, support)
+    }
+}
+
 impl Namespaces {
+    /// The namespaces of the nodes and of the client program.
+    fn all(&self) -> impl Iterator<Item = (NodeId, Arc<NetNamespace>)> + use<> {
+        self.nodes.clone().into_iter().chain(self.clients.clone())
+    }
+
     /// The nodes' addresses, which are the same in every namespace.
     fn addresses(&self) -> Addresses {
         let at = |netns: &NetNamespace, name| {

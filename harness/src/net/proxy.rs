@@ -1,5 +1,6 @@
 //! The TCP proxy for the connections from one node to one peer.
 
+use std::io::ErrorKind;
 use std::os::fd::AsFd;
 use std::sync::Arc;
 
@@ -9,10 +10,12 @@ use tokio::sync::mpsc;
 
 use super::connection::{Broken, Side, proxy_connection, reset_when_dropped};
 use super::counters::LiveCounters;
-use super::effect::{Delivery, FaultId};
+use super::effect::FaultId;
+use super::firewall::Filtered;
 use super::limits;
+use super::links::LinkState;
 use super::route::Route;
-use super::shared::{LinkState, Registration, Shared};
+use super::shared::{Registration, Shared};
 
 /// The proxy for the connections that `forward.from` dials to `forward.to`.
 pub(super) struct Proxy {
@@ -26,6 +29,11 @@ pub(super) struct Proxy {
 }
 
 impl Proxy {
+    /// Makes a listener drop SYNs while either link is blocked.
+    pub(super) fn filter(&self, listener: TcpListener) -> Filtered<TcpListener> {
+        self.shared.firewall.listener(listener, &self.forward, &self.reverse)
+    }
+
     /// Accepts connections until it is cancelled. Their number has no limit of its own, at which
     /// abandoned connections would make the target unreachable.
     pub(super) async fn accept(self: Arc<Self>, listener: &TcpListener) {
@@ -56,6 +64,7 @@ impl Proxy {
     async fn serve(&self, near: TcpStream) {
         let _alive = self.alive.clone();
         let (forward, reverse) = (&self.forward, &self.reverse);
+        let near = self.shared.firewall.connection(near, forward, reverse);
         let Some(mut registration) = Registration::new(&self.shared, forward, reverse) else {
             near.reset(Broken::Cut);
             return;
@@ -93,33 +102,34 @@ impl Proxy {
         }
     }
 
-    /// Dials the target. On a stream link this waits until neither direction is blocked. On a lossy
-    /// link it connects at once, and the rules apply to each message.
+    /// Dials the target, once neither direction is blocked.
     async fn dial(&self, near: &TcpStream) -> Dialled {
         let links: [&LinkState; 2] = [&self.forward, &self.reverse];
-        if self.forward.delivery == Delivery::Stream {
-            let mut held = false;
+        let mut has_waited = false;
+        loop {
             let count = |fault: FaultId| {
-                held = true;
+                has_waited = true;
                 LiveCounters::add(&self.shared.counters.of(fault).dials_held, 1);
             };
             self.shared.unblocked(&links, count).await;
-            if held && gave_up(near) {
-                // The dialler gave up during the block. On a real network its SYN would never have
-                // arrived, so its data must not arrive either.
+            if has_waited && gave_up(near) {
+                // On a real network its SYN would never have arrived, so its data must not either.
                 return Dialled::GivenUp;
             }
-        }
-        if let Some(netns) = self.shared.namespaces.get(&self.forward.link.from) {
-            netns.publish_ports(true).await;
-        }
-        match self.target.dial().await {
-            Ok(far) => Dialled::To(far),
-            Err(error) => {
-                tracing::debug!(link = %self.forward.link, %error, "peer does not answer");
-                // The RST cannot cross a blocked link either.
-                self.shared.unblocked(&links, |_| {}).await;
-                Dialled::Refused
+
+            if let Some(netns) = self.shared.namespaces.get(&self.forward.link.from) {
+                netns.publish_ports(true).await;
+            }
+            match self.target.dial().await {
+                Ok(far) => return Dialled::To(far),
+                // The target's accept queue is full. Only the dialler decides when to give up.
+                Err(error) if error.kind() == ErrorKind::TimedOut => has_waited = true,
+                Err(error) => {
+                    tracing::debug!(link = %self.forward.link, %error, "peer does not answer");
+                    // The RST cannot cross a blocked link either.
+                    self.shared.unblocked(&links, |_| {}).await;
+                    return Dialled::Refused;
+                }
             }
         }
     }

@@ -1,50 +1,21 @@
 //! The state that all tasks of the network share: links, rules, open connections and counters.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use protocol::NodeId;
-use protocol::framing::Framing;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::counters::CounterRegistry;
-use super::effect::{Delivery, FaultId, Link};
+use super::effect::{FaultId, Link};
+use super::firewall::Firewall;
 use super::io_threads::IoThreads;
 use super::limits;
+use super::links::{LinkState, Published};
 use super::mitm::Mitm;
 use super::record::MessageRecord;
-use super::rule::CompiledRules;
 use super::senders::SenderSet;
-use super::shaper::Shaper;
 use super::tap::{Rewrite, Tap};
-
-/// A link, and the state that its flows share.
-#[derive(Debug)]
-pub(super) struct LinkState {
-    /// The link's index in the published table.
-    pub(super) index: usize,
-    pub(super) link: Link,
-    pub(super) framing: Framing,
-    pub(super) delivery: Delivery,
-    /// Messages seen so far, over all connections.
-    pub(super) messages: AtomicU64,
-    pub(super) shaper: Mutex<Shaper>,
-}
-
-/// The compiled link table, indexed by [`LinkState::index`].
-#[derive(Debug)]
-pub(super) struct Published {
-    pub(super) links: Vec<CompiledRules>,
-    /// The same rules for UDP, which has whole messages on every link.
-    pub(super) datagrams: Vec<CompiledRules>,
-}
-
-impl Published {
-    pub(super) fn rules(&self, link: usize) -> &CompiledRules {
-        &self.links[link]
-    }
-}
 
 /// A peer stream that does not follow the system's declared framing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -63,7 +34,8 @@ pub(super) struct Shared {
     pub(super) table: watch::Sender<Arc<Published>>,
     pub(super) links: BTreeMap<Link, Arc<LinkState>>,
     pub(super) open: OpenConnections,
-    pub(super) counters: CounterRegistry,
+    pub(super) counters: Arc<CounterRegistry>,
+    pub(super) firewall: Arc<Firewall>,
     pub(super) mitm: Mutex<Mitm>,
     pub(super) breaches: Mutex<Vec<FramingBreach>>,
     pub(super) senders: SenderSet,
@@ -96,10 +68,7 @@ impl Shared {
         let mut table = self.table.subscribe();
         let mut seen = false;
         loop {
-            let blocked_by = {
-                let now = table.borrow_and_update();
-                links.iter().find_map(|link| now.rules(link.index).blocked_by())
-            };
+            let blocked_by = table.borrow_and_update().blocked_by(links);
             let Some(fault) = blocked_by else { return };
             if !seen {
                 on_block(fault);

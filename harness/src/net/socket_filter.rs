@@ -1,36 +1,50 @@
-//! Makes the kernel drop the incoming packets of a socket, and counts them.
+//! Makes the kernel drop the packets of a TCP socket, and counts the drops.
 
-use std::os::fd::AsRawFd;
+use std::io;
+use std::os::fd::{AsRawFd as _, BorrowedFd};
 
-use nix::libc;
+use nix::libc::{self, c_int};
 
-/// Attaches or detaches a socket filter that drops every incoming packet; see socket(7). Returns
-/// whether it succeeded.
-pub(super) fn drop_incoming(socket: &impl AsRawFd, drops_all: bool) -> bool {
-    // One instruction: return 0, the number of bytes to keep.
+use crate::host::netns::BLACKHOLE_MARK;
+
+/// Starts or stops dropping every incoming segment.
+///
+/// # Errors
+/// The kernel supports neither method.
+pub(super) fn drop_incoming(socket: BorrowedFd<'_>, drops_all: bool) -> io::Result<()> {
+    // A socket filter of one instruction: return 0, the number of bytes to keep. See socket(7).
     let mut drop_all =
-        [libc::sock_filter { code: (libc::BPF_RET | libc::BPF_K) as u16, jt: 0, jf: 0, k: 0 }];
-    let program = libc::sock_fprog { len: 1, filter: drop_all.as_mut_ptr() };
-    let none: libc::c_int = 0;
-    let (option, value, length) = match drops_all {
-        true => (libc::SO_ATTACH_FILTER, (&raw const program).cast(), size_of_val(&program)),
-        false => (libc::SO_DETACH_FILTER, (&raw const none).cast(), size_of_val(&none)),
+        libc::sock_filter { code: (libc::BPF_RET | libc::BPF_K) as u16, jt: 0, jf: 0, k: 0 };
+    let program = libc::sock_fprog { len: 1, filter: &raw mut drop_all };
+    let filtered = match drops_all {
+        true => set_option(socket, libc::SOL_SOCKET, libc::SO_ATTACH_FILTER, &program),
+        false => set_option(socket, libc::SOL_SOCKET, libc::SO_DETACH_FILTER, &0),
     };
-    let length = length as libc::socklen_t;
-    // SAFETY: the kernel reads `length` bytes at `value`, and the instruction that `program` points
-    // to. Both outlive the call.
-    let set =
-        unsafe { libc::setsockopt(socket.as_raw_fd(), libc::SOL_SOCKET, option, value, length) };
-    if set != 0 {
-        // Without the filter, a connect on a blocked link succeeds and then hangs, as with the
-        // loopback proxies.
-        tracing::warn!(error = %std::io::Error::last_os_error(), "cannot change a socket filter");
-    }
-    set == 0
+
+    // Recent kernels filter TCP only with CAP_NET_ADMIN, which users lack on the host's loopback.
+    // A minimum TTL (RFC 5082) needs no privilege, and spares only a sender that sets 255.
+    let ttl_min: c_int = if drops_all { 255 } else { 0 };
+    filtered.or_else(|_| set_option(socket, libc::IPPROTO_IP, libc::IP_MINTTL, &ttl_min))
 }
 
-/// The number of segments that the socket has dropped.
-pub(super) fn drops(socket: &impl AsRawFd) -> Option<u32> {
+/// Starts or stops dropping every outgoing segment of a socket in a proxy namespace.
+///
+/// # Errors
+/// The harness has no capabilities in that namespace.
+pub(super) fn drop_outgoing(socket: BorrowedFd<'_>, drops_all: bool) -> io::Result<()> {
+    let mark = if drops_all { BLACKHOLE_MARK } else { 0 };
+    set_option(socket, libc::SOL_SOCKET, libc::SO_MARK, &mark)
+}
+
+fn set_option<T>(socket: BorrowedFd<'_>, level: c_int, name: c_int, value: &T) -> io::Result<()> {
+    let (pointer, length) = (std::ptr::from_ref(value).cast(), size_of::<T>() as libc::socklen_t);
+    // SAFETY: the kernel only reads `value`, and the instruction that a filter program points to.
+    let result = unsafe { libc::setsockopt(socket.as_raw_fd(), level, name, pointer, length) };
+    if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
+}
+
+/// The number of incoming packets that a TCP or UDP socket has dropped.
+pub(super) fn drops(socket: BorrowedFd<'_>) -> Option<u32> {
     const DROPS: usize = libc::SK_MEMINFO_DROPS as usize;
     let mut info = [0_u32; DROPS + 1];
     let mut length = size_of_val(&info) as libc::socklen_t;

@@ -1,42 +1,54 @@
-//! Proxies UDP between nodes that have their own network namespaces.
+//! Proxies UDP between the network namespaces of nodes and of the client program.
 //!
 //! In the proxy namespace of node i, one socket is bound to each port of each peer j. A datagram is
 //! forwarded to j with i's address and source port, so replies find their way back. Each datagram
 //! is one message: a blocked link drops it, and the link's drop, delay, duplicate, reorder and
-//! replay rules apply.
+//! replay rules apply. Any other loss is reported as the harness's.
 
 use std::collections::BTreeMap;
 use std::net::{SocketAddr, SocketAddrV4};
+use std::os::fd::AsFd as _;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use protocol::NodeId;
 use tokio::net::UdpSocket;
-use tokio::task::AbortHandle;
-use tokio::time::timeout;
+use tokio::sync::Mutex as AsyncMutex;
+use tokio::task::{AbortHandle, JoinHandle};
 
 use super::counters::LiveCounters;
 use super::effect::FaultId;
+use super::links::LinkState;
 use super::netns::NetNamespace;
 use super::rule::Fate;
-use super::shared::{LinkState, Shared};
+use super::shared::Shared;
+use super::socket_filter::drops;
 
 /// Largest datagram.
 const BYTES_MAX: usize = 65_507;
-/// The idle time after which the socket for an undeclared port is closed.
-const IDLE: Duration = Duration::from_secs(60);
-/// The maximum number of proxy sockets.
-const PORTS_MAX: usize = 4_096;
+/// Unused sockets are closed when there are this many, or twice as many as after the last sweep.
+const SWEEP_MIN: usize = 256;
 
 /// Identifies a proxy socket: the node in whose namespace the socket is bound, and the peer and
 /// port that the socket represents.
 type SocketKey = (NodeId, NodeId, u16);
 
+/// A proxy socket, and the task that reads it.
+struct Port {
+    socket: Arc<UdpSocket>,
+    reader: JoinHandle<()>,
+}
+
 /// All UDP proxy sockets of a run.
 pub(super) struct UdpProxy {
     shared: Arc<Shared>,
     namespaces: BTreeMap<NodeId, Arc<NetNamespace>>,
-    sockets: Mutex<BTreeMap<SocketKey, Arc<UdpSocket>>>,
+    sockets: Mutex<BTreeMap<SocketKey, Port>>,
+    /// The number of sockets at which the next sweep is due. Its lock serialises binding and
+    /// closing, so that no bind meets an address in use.
+    sweep_at: AsyncMutex<usize>,
+    /// Why a datagram was lost without a fault.
+    loss: Mutex<Option<String>>,
     /// The UDP ports of the system file.
     ports: Vec<u16>,
     /// The running tasks; `None` after [`UdpProxy::stop`].
@@ -54,13 +66,15 @@ impl UdpProxy {
     /// it.
     pub(super) fn begin(
         shared: &Arc<Shared>,
-        namespaces: &BTreeMap<NodeId, Arc<NetNamespace>>,
+        namespaces: BTreeMap<NodeId, Arc<NetNamespace>>,
         ports: Vec<u16>,
     ) -> Arc<UdpProxy> {
         let udp_proxy = Arc::new(UdpProxy {
             shared: Arc::clone(shared),
             namespaces: namespaces.clone(),
             sockets: Mutex::default(),
+            sweep_at: AsyncMutex::new(SWEEP_MIN),
+            loss: Mutex::default(),
             ports,
             tasks: Mutex::new(Some(Vec::new())),
         });
@@ -75,11 +89,7 @@ impl UdpProxy {
                             proxy.ports.iter().chain(&*bound.borrow_and_update()).copied(),
                         );
                         for port in ports {
-                            let key = (owner.clone(), peer.clone(), port);
-                            if let Err(error) = proxy.socket(&key).await {
-                                super::descriptors::note(&error);
-                                tracing::warn!(?key, %error, "cannot open a UDP proxy socket");
-                            }
+                            proxy.socket(&(owner.clone(), peer.clone(), port)).await;
                         }
                         if bound.changed().await.is_err() {
                             return;
@@ -91,12 +101,13 @@ impl UdpProxy {
         udp_proxy
     }
 
-    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+    /// `None` after [`UdpProxy::stop`].
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> Option<JoinHandle<()>> {
         let mut tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(tasks) = &mut *tasks {
-            tasks.retain(|task| !task.is_finished());
-            tasks.push(tokio::spawn(task).abort_handle());
-        }
+        let (tasks, task) = (tasks.as_mut()?, tokio::spawn(task));
+        tasks.retain(|task| !task.is_finished());
+        tasks.push(task.abort_handle());
+        Some(task)
     }
 
     /// Aborts all tasks, and closes all sockets.
@@ -106,36 +117,79 @@ impl UdpProxy {
         self.lock().clear();
     }
 
-    /// The proxy socket for a port, opened on first use.
-    async fn socket(self: &Arc<Self>, key: &SocketKey) -> std::io::Result<Arc<UdpSocket>> {
-        let known = |sockets: &BTreeMap<SocketKey, Arc<UdpSocket>>| sockets.get(key).cloned();
-        if let Some(socket) = known(&self.lock()) {
-            return Ok(socket);
-        }
-        let (owner, peer, port) = key;
-        let address = SocketAddrV4::new(self.namespaces[peer].address, *port);
-        let socket = Arc::new(self.namespaces[owner].bind_udp(address).await?);
-        let mut sockets = self.lock();
-        if let Some(socket) = known(&sockets) {
-            return Ok(socket);
-        }
-        if sockets.len() >= PORTS_MAX {
-            return Err(std::io::ErrorKind::QuotaExceeded.into());
-        }
-        sockets.insert(key.clone(), Arc::clone(&socket));
-        self.spawn_forwarder(key, &socket);
-        Ok(socket)
+    /// Why a datagram was lost without a fault since the last call, if one was.
+    pub(super) fn take_loss(&self) -> Option<String> {
+        self.loss.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
-    fn spawn_forwarder(self: &Arc<Self>, key: &SocketKey, socket: &Arc<UdpSocket>) {
-        self.spawn(Arc::clone(self).forward_loop(key.clone(), Arc::clone(socket)));
+    fn note_loss(&self, why: String) {
+        self.loss.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(why);
+    }
+
+    /// The proxy socket for a port, opened on first use.
+    async fn socket(self: &Arc<Self>, key: &SocketKey) -> Option<Arc<UdpSocket>> {
+        let known = || self.lock().get(key).map(|port| Arc::clone(&port.socket));
+        if let Some(socket) = known() {
+            return Some(socket);
+        }
+
+        let mut sweep_at = self.sweep_at.lock().await;
+        if let Some(socket) = known() {
+            return Some(socket);
+        }
+        if self.lock().len() >= *sweep_at {
+            self.sweep().await;
+            *sweep_at = SWEEP_MIN.max(2 * self.lock().len());
+        }
+
+        let (owner, peer, port) = key;
+        let address = SocketAddrV4::new(self.namespaces[peer].address, *port);
+        match self.namespaces[owner].bind_udp(address).await {
+            Ok(socket) => self.add(key, Arc::new(socket)),
+            Err(error) => {
+                super::descriptors::note(&error);
+                self.note_loss(format!("the UDP proxy of {owner} cannot bind {address}: {error}"));
+                None
+            }
+        }
+    }
+
+    fn add(self: &Arc<Self>, key: &SocketKey, socket: Arc<UdpSocket>) -> Option<Arc<UdpSocket>> {
+        let reader = self.spawn(Arc::clone(self).forward_loop(key.clone(), Arc::clone(&socket)))?;
+        self.lock().insert(key.clone(), Port { socket: Arc::clone(&socket), reader });
+        Some(socket)
+    }
+
+    /// Closes the sockets that stand in for ports which their peer has closed.
+    async fn sweep(&self) {
+        let unused: Vec<Port> = {
+            // Under this lock, no datagram is forwarded from a port that is bound after the scan.
+            let mut sockets = self.lock();
+            let bound: BTreeMap<&NodeId, _> =
+                self.namespaces.iter().map(|(id, netns)| (id, netns.bound_udp_ports())).collect();
+
+            let is_unused = |(_, peer, number): &SocketKey, port: &mut Port| {
+                let is_permanent = self.ports.contains(number)
+                    || self.namespaces[peer].udp_ports.borrow().contains(number);
+                let is_closed = bound[peer].as_ref().is_ok_and(|ports| !ports.contains(number));
+                // The table and the reader hold one reference each. Any other is a datagram's.
+                let is_idle = Arc::strong_count(&port.socket) <= 2;
+                !is_permanent && is_closed && is_idle
+            };
+            sockets.extract_if(.., is_unused).map(|(_, port)| port).collect()
+        };
+
+        for port in unused {
+            port.reader.abort();
+            let _ = port.reader.await;
+        }
     }
 
     pub(super) fn has_declared_ports(&self) -> bool {
         !self.ports.is_empty()
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<SocketKey, Arc<UdpSocket>>> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<SocketKey, Port>> {
         self.sockets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -143,28 +197,29 @@ impl UdpProxy {
     async fn forward_loop(self: Arc<Self>, key: SocketKey, socket: Arc<UdpSocket>) {
         let (owner, peer, port) = &key;
         let Some((forward, _)) = self.shared.pair(owner, peer) else { return };
-        let mut buffer = vec![0; BYTES_MAX];
-        loop {
-            let (length, sender) = match timeout(IDLE, socket.recv_from(&mut buffer)).await {
-                Ok(Ok(received)) => received,
-                // An ICMP error: the destination of an earlier datagram does not listen.
-                Ok(Err(_)) => continue,
-                Err(_)
-                    if self.ports.contains(port)
-                        || self.namespaces[peer].udp_ports.borrow().contains(port) =>
-                {
-                    continue;
-                }
-                Err(_) => break,
-            };
+        let to = SocketAddr::from((self.namespaces[peer].address, *port));
+
+        while socket.readable().await.is_ok() {
+            // Most sockets are idle, so none keeps a buffer.
+            let mut bytes = Vec::with_capacity(BYTES_MAX);
+            let Ok((_, sender)) = socket.try_recv_buf_from(&mut bytes) else { continue };
+            let _keeps_sweeps_away = Arc::clone(&socket);
+            if drops(socket.as_fd()).is_some_and(|count| count > 0) {
+                self.note_loss(format!(
+                    "the UDP proxy dropped datagrams from {owner} to {peer}, because its receive \
+                     buffer was full: raise the sysctl net.core.rmem_max, or lower the load"
+                ));
+            }
+
             let incarnation = self.shared.senders.current(owner);
             self.shared.senders.record_send(owner, incarnation);
             let reverse = (peer.clone(), owner.clone(), sender.port());
-            let Ok(outgoing) = self.socket(&reverse).await else { continue };
-            let to = SocketAddr::from((self.namespaces[peer].address, *port));
-            self.deliver(&forward, &buffer[..length], outgoing, to).await;
+            if let Some(outgoing) = self.socket(&reverse).await {
+                self.deliver(&forward, &bytes, outgoing, to).await;
+            }
+            // `readable` never yields while datagrams are queued.
+            tokio::task::coop::consume_budget().await;
         }
-        self.lock().remove(&key);
     }
 
     /// Delivers a datagram according to the rules of its link.

@@ -229,6 +229,8 @@ fn pace_for_timing(system: &System, fixed: &Fixed<'_>, run: &mut Settings) {
 fn pace_for_confirmations(system: &System, Fixed { firm, .. }: &Fixed<'_>, run: &mut Settings) {
     let Some(promised) = system.promises.confirmation() else { return };
     let (interval, duration) = confirmation::default_pace(promised);
+    // In real time, TCP's backoff can more than double the length of a partition.
+    let duration = if run.mode == Mode::Tcp { duration / 3 } else { duration };
     run.fault_interval = firm.fault_interval.unwrap_or(Span(interval));
     run.fault_duration = firm.fault_duration.unwrap_or(Span(duration));
     let enough = Span(run.recovery_limit.0.max(promised.time()));

@@ -103,6 +103,7 @@ impl Prepared {
                     .collect()
             }),
             records_leaders: !can.virtual_time,
+            has_backoff: can.tcp_backoff,
             follows_elections: !self.quirks.no_elections && self.only_traces_name_leaders(),
         }
     }

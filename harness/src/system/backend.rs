@@ -30,6 +30,8 @@ pub struct Capabilities {
     pub message_faults: bool,
     /// Connections can be reset, left half-open, throttled, fragmented and corrupted.
     pub tcp_faults: bool,
+    /// A partition drops the segments of the kernel's TCP, whose backoff outlasts the heal.
+    pub tcp_backoff: bool,
     /// Each client has its own links, to which rules apply.
     pub client_links: bool,
     /// The files of a crashed node can be corrupted.
@@ -70,6 +72,7 @@ impl Backend {
             routes_messages:        [false, true,  true,    false, true ][column],
             message_faults:         [true,  true,  true,    false, true ][column],
             tcp_faults:             [true,  false, false,   true,  false][column],
+            tcp_backoff:            [true,  false, false,   false, false][column],
             client_links:           [true,  true,  true,    false, true ][column],
             disk_faults:            [false, false, true,    true,  true ][column],
             disk_errors:            [false, false, false,   true,  true ][column],

@@ -420,6 +420,12 @@ impl Machine {
         self.notify_sockets();
     }
 
+    /// Names the blocked links, by source and destination host. ACKs are not packets, so the caller
+    /// cannot hold them back itself.
+    pub fn block_acks(&mut self, links: std::collections::BTreeSet<(usize, usize)>) {
+        self.kernel.network.block_acks(links, self.now());
+    }
+
     /// Delivers a UDP datagram.
     ///
     /// # Errors

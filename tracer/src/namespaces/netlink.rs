@@ -26,6 +26,9 @@ const IN6_ADDR_GEN_MODE_NONE: u8 = 1;
 /// From linux/if_addr.h.
 const IFA_FLAGS: u16 = 8;
 const IFA_F_NOPREFIXROUTE: u32 = 0x200;
+/// From linux/fib_rules.h.
+const FRA_FWMARK: u16 = 10;
+const FR_ACT_BLACKHOLE: u8 = 6;
 /// The kernel reports a carrier at once only if the ends of a veth pair have different indexes.
 const OUTER_INDEX: u32 = 1_000;
 
@@ -170,4 +173,12 @@ pub fn add_route(to: Ipv4Addr, name: &str) -> nix::Result<()> {
     let index = if_nametoindex(name)?.to_ne_bytes();
     let payload = encode(&rtmsg, &[(libc::RTA_DST, &to.octets()), (libc::RTA_OIF, &index)])?;
     rtnetlink(libc::RTM_NEWROUTE, CREATE, &payload)
+}
+
+/// Adds a rule that drops the packets with this mark, as `ip rule add fwmark MARK blackhole` does.
+pub fn add_blackhole_rule(mark: u32) -> nix::Result<()> {
+    let fib_rule_hdr =
+        [[libc::AF_INET as u8, 0, 0, 0], [0, 0, 0, FR_ACT_BLACKHOLE], [0; 4]].concat();
+    let payload = encode(&fib_rule_hdr, &[(FRA_FWMARK, &mark.to_ne_bytes())])?;
+    rtnetlink(libc::RTM_NEWRULE, CREATE, &payload)
 }

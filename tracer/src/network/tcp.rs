@@ -47,6 +47,10 @@ struct End {
     /// Bytes sent but not yet written to the peer's socket.
     in_flight: usize,
     timer: Timer,
+    /// The bytes that the peer has received, but whose ACK a blocked link holds back.
+    blocked_ack: Option<usize>,
+    /// It timed out behind a blocked link, so nothing retransmits the data that waits there.
+    has_lost_data: bool,
     /// Its entry in `Network::deadlines`.
     deadline: Option<Nanos>,
 }
@@ -66,6 +70,8 @@ pub(crate) struct Network {
     /// Each endpoint's pending `SO_ERROR`, which outlives the connection.
     errors: BTreeMap<(ConnectionId, Side), Errno>,
     failed_hosts: BTreeSet<usize>,
+    /// The source and destination hosts between which no ACK passes.
+    blocked_links: BTreeSet<(usize, usize)>,
     folder: PathBuf,
     /// The listener to which every `connect` is redirected.
     hub: UnixListener,
@@ -100,6 +106,7 @@ impl Network {
             deadlines: BTreeSet::new(),
             errors: BTreeMap::new(),
             failed_hosts: BTreeSet::new(),
+            blocked_links: BTreeSet::new(),
             folder: folder.to_owned(),
             hub,
             next_port: vec![limits::PORT_FIRST; addresses.len()],
@@ -288,6 +295,7 @@ impl Network {
         match kind {
             PacketKind::Open => self.open(id),
             PacketKind::Opened => self.opened(id),
+            PacketKind::Data(_) | PacketKind::End if self.has_lost_data(id, to.other()) => {}
             PacketKind::Data(bytes) if !self.acknowledge(id, to, bytes.len()) => {}
             PacketKind::End if !self.acknowledge(id, to, 0) => {}
             PacketKind::Data(bytes) => {
@@ -381,6 +389,8 @@ impl End {
             holder: None,
             in_flight: 0,
             timer: Timer::default(),
+            blocked_ack: None,
+            has_lost_data: false,
             deadline: None,
         }
     }

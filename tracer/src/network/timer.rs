@@ -1,6 +1,6 @@
 //! The connect, retransmission and keepalive timeouts of one TCP endpoint.
 //!
-//! ACKs are not packets: the delivery of a segment acknowledges it.
+//! ACKs are not packets: the delivery of a segment acknowledges it, once the reverse link is open.
 
 use crate::network::options::Options;
 use crate::time::Nanos;

@@ -2,14 +2,24 @@
 
 use results::fault_group::Group;
 
-use super::Faults;
 use super::respite::disturbs;
+use super::{ActiveFault, Faults};
 use crate::coordinator::nodes::{Nodes, Process};
 use crate::coordinator::pending_fault::PendingFault;
 use crate::coordinator::plan::Schedule;
 use crate::coordinator::silence::Disturbance;
 use crate::nemesis::impact::NodeSet;
 use crate::nemesis::stall;
+
+impl ActiveFault {
+    /// The nodes that may leave any request unanswered because of this fault.
+    pub(super) fn disturbed_nodes(&self) -> NodeSet {
+        match self.kind.group {
+            Some(Group::ClientLinks | Group::Tcp) => NodeSet::MAX,
+            _ => !self.on_members.majority(),
+        }
+    }
+}
 
 impl Faults {
     pub fn disturbance(&self, nodes: &Nodes) -> Disturbance {
@@ -22,11 +32,12 @@ impl Faults {
         for fault in self.active.values() {
             if disturbs(fault) || !fault.links.is_empty() || stall::is_stall(fault.kind) {
                 all.is_general = true;
-                all.nodes |= match fault.kind.group {
-                    Some(Group::ClientLinks | Group::Tcp) => NodeSet::MAX,
-                    _ => !fault.on_members.majority(),
-                };
+                all.nodes |= fault.disturbed_nodes();
             }
+        }
+        if let Some(backoff) = self.backoff {
+            all.is_general = true;
+            all.nodes |= backoff.nodes;
         }
 
         for (at, node) in nodes.iter().enumerate().filter(|(_, it)| !it.has_completed) {

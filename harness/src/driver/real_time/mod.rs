@@ -37,7 +37,9 @@ use crate::host::guardian::{
 };
 use crate::host::suspensions::SuspensionDetector;
 use crate::net::descriptors::Supply;
-use crate::net::{Delivery, Latency, Namespaces, NetworkConfig, Placement, RouterConfig, Subnet};
+use crate::net::{
+    Delivery, Latency, Namespaces, Network, NetworkConfig, Placement, RouterConfig, Subnet,
+};
 use client_task::{Command, client_name};
 use node_pipes::NodeOutput;
 use observing::{Observing, Outlets};
@@ -157,7 +159,7 @@ impl RealTime {
                 biased;
                 _ = flush.tick() => {
                     self.records.write(Recorder::flush); self.poll_init();
-                    if let Some(why) = self.descriptors.take_shortage() {
+                    if let Some(why) = self.take_shortage() {
                         self.fail(why);
                     }
                     self.follow_up().await;
@@ -202,8 +204,12 @@ impl RealTime {
             }
         }
 
-        if let Some(why) = self.descriptors.take_shortage() {
+        if let Some(why) = self.take_shortage() {
             self.ending = Some(Ending::HarnessFailed(why));
+        }
+
+        if let Some(limit) = self.transport.network().and_then(Network::not_covered) {
+            self.records.write(|it| it.update(|run| run.internal.untested_parts.push(limit)));
         }
 
         stalls.tick(true);
@@ -325,6 +331,12 @@ impl RealTime {
         let inbox =
             Inbox { guardian: guardian_events, events: events_inbox, outputs: outputs_inbox };
         Ok((this, inbox))
+    }
+
+    /// Describes a limit of the proxies that has cost data since the last call.
+    fn take_shortage(&mut self) -> Option<String> {
+        let overflow = self.transport.network().and_then(Network::take_overflow);
+        self.descriptors.take_shortage().or(overflow)
     }
 
     fn now(&self) -> Nanos {
@@ -459,6 +471,7 @@ impl RealTime {
                     let counters = self.transport.counters(fault);
                     self.follow_ups.push_back(Event::Counted { fault, counters });
                 }
+                Action::MeasureBackoff => self.measure_backoff(),
 
                 Action::Invoke(invoke) => self.records.write(|r| r.invoke(now, &invoke)),
                 Action::Complete(complete) => self.records.write(|r| r.complete(now, &complete)),
@@ -555,6 +568,18 @@ impl RealTime {
                 self.follow_ups.push_back(Event::StartFailed { node, incarnation, why });
             }
         }
+    }
+
+    fn measure_backoff(&self) {
+        let Some(backoff) = self.transport.network().map(Network::backoff) else { return };
+        let events = self.events.clone();
+        self.threads.spawn(async move {
+            let event = match backoff.await {
+                Ok(length) => Event::Backoff(length),
+                Err(error) => Event::HarnessFailed(format!("cannot list TCP's timers: {error}")),
+            };
+            let _ = events.send(event).await;
+        });
     }
 
     fn command(&mut self, command: GuardianCommand) {

@@ -105,6 +105,14 @@ impl Connections {
 }
 
 impl Transport {
+    /// The proxies, unless the nodes use standard input and output.
+    pub(super) fn network(&self) -> Option<&Network> {
+        match self {
+            Transport::Tcp(connections) => Some(&connections.network),
+            Transport::Stdio(_) => None,
+        }
+    }
+
     /// The next internal deadline.
     pub(super) fn next_due(&self) -> Option<Nanos> {
         match self {

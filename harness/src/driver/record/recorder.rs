@@ -231,6 +231,7 @@ impl Recorder {
             Note::WorkloadBegan => manifest.times.ready = Some(time),
             Note::Unready(unready) => manifest.internal.unready = Some(unready),
             Note::Obstacle(why) => manifest.internal.obstacle = Some(why),
+            Note::Backoff(period) => manifest.internal.backoffs.push(period),
             Note::MajorityLost => manifest.internal.majority_lost_at = Some(time),
             Note::ReadsEachNode(nodes) => {
                 manifest.internal.node_reads =

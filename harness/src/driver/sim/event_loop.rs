@@ -324,6 +324,8 @@ pub(super) trait Driver {
                 let error = self.publish_links(&table).err()?;
                 return Some(Event::HarnessFailed(format!("cannot apply link rules: {error}")));
             }
+            // The router delivers its backlog at the heal.
+            Action::MeasureBackoff => {}
             Action::Count(fault) => {
                 return Some(Event::Counted { fault, counters: self.counters(fault) });
             }

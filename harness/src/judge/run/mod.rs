@@ -95,7 +95,12 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
     faults.retain(|it| it.op != FaultOp::Evidence || !is_mute(it));
 
     if let Some(promised) = results::trace_file::confirmation_of(&manifest)
-        && !confirmation::are_tolerated(promised, &faults, manifest.times.end.unwrap_or(u64::MAX))
+        && !confirmation::are_tolerated(
+            promised,
+            &faults,
+            &manifest.internal.backoffs,
+            manifest.times.end.unwrap_or(u64::MAX),
+        )
     {
         manifest.outside_model.push("promises.confirmations".to_owned());
     }

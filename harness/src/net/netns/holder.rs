@@ -18,6 +18,9 @@ use crate::host::netns;
 /// The hidden subcommand of the holder.
 pub(super) const SUBCOMMAND: &str = "__netns-holder";
 
+/// The receive buffer of a UDP socket, which must hold a burst while the harness is descheduled.
+const UDP_BUFFER_BYTES: usize = 16 << 20;
+
 /// Runs the holder if `argv[1]` selects it. Call this before starting any thread.
 pub fn run_if_asked() -> Option<ExitCode> {
     let mut args = std::env::args().skip(1);
@@ -47,7 +50,7 @@ fn serve(mut harness: UnixStream, own: Ipv4Addr, others: &[Ipv4Addr]) -> ExitCod
     drop(descriptors);
     while let Ok(Some(request)) = Request::read(&mut harness) {
         let sent = match open(request) {
-            Ok(socket) => send_with(harness.as_fd(), &encode_reply(0, ""), &[socket]),
+            Ok(socket) => send_with(harness.as_fd(), &encode_reply(0, ""), socket.as_slice()),
             Err(error) => {
                 let errno = error.raw_os_error().unwrap_or(Errno::EIO as i32);
                 send_with(harness.as_fd(), &encode_reply(errno, "cannot open a socket"), &[])
@@ -60,20 +63,24 @@ fn serve(mut harness: UnixStream, own: Ipv4Addr, others: &[Ipv4Addr]) -> ExitCod
     ExitCode::SUCCESS
 }
 
-fn open(request: Request) -> io::Result<OwnedFd> {
+fn open(request: Request) -> io::Result<Option<OwnedFd>> {
     let address = request.address;
     match request.kind {
         Kind::Listener => {
             let listener = TcpListener::bind(address)?;
             listener.set_nonblocking(true)?;
-            Ok(listener.into())
+            Ok(Some(listener.into()))
         }
         Kind::Udp => {
             let socket = UdpSocket::bind(address)?;
             socket.set_nonblocking(true)?;
-            Ok(socket.into())
+            // Without CAP_NET_ADMIN on the host, `net.core.rmem_max` caps the size.
+            setsockopt(&socket, sockopt::RcvBufForce, &UDP_BUFFER_BYTES)
+                .or_else(|_| setsockopt(&socket, sockopt::RcvBuf, &UDP_BUFFER_BYTES))?;
+            Ok(Some(socket.into()))
         }
-        Kind::Client => Ok(client_socket(address)?),
+        Kind::Client => Ok(Some(client_socket(address)?)),
+        Kind::Blackhole => Ok(netns::add_blackhole().map(|()| None)?),
     }
 }
 

@@ -64,6 +64,8 @@ pub enum NamespaceError {
 pub struct NetNamespace {
     /// The node's address.
     pub address: Ipv4Addr,
+    /// Whether the proxy namespace drops marked packets.
+    pub(crate) has_blackhole: bool,
     holder: Arc<AsyncMutex<UnixStream>>,
     namespace: OwnedFd,
     /// The ports on which the node listens.
@@ -73,6 +75,8 @@ pub struct NetNamespace {
     /// Ports are polled only while the node runs.
     is_running: Mutex<bool>,
     scanner: Mutex<Scanner>,
+    /// Lists the sockets of the proxy namespace.
+    proxy_sock_diag: Mutex<SockDiag>,
     /// `/proc/net/sockstat` of the node, which is much cheaper to read than its ports.
     sockstat: File,
     pub(crate) stand_ins: watch::Sender<StandIns>,
@@ -150,21 +154,26 @@ impl PendingNamespace {
     pub async fn finish(self) -> Result<Arc<NetNamespace>, NamespaceError> {
         let node = &self.node;
         let refused = |(source, what)| NamespaceError::Refused { node: node.clone(), what, source };
-        let holder = UnixStream::from_std(self.holder)
+        let mut holder = UnixStream::from_std(self.holder)
             .map_err(|error| refused((error, "cannot connect to the helper process".to_owned())))?;
         let descriptors = timeout(SETUP_TIMEOUT, receive(&holder)).await.unwrap_or_else(|_| {
             Err((io::ErrorKind::TimedOut.into(), "the helper process timed out".to_owned()))
         });
         let descriptors = descriptors.map_err(refused)?;
-        let [namespace, sock_diag, sockstat] =
-            <[OwnedFd; 3]>::try_from(descriptors).map_err(|_| {
+        let [namespace, sock_diag, sockstat, proxy_sock_diag] =
+            <[OwnedFd; 4]>::try_from(descriptors).map_err(|_| {
                 refused((
                     io::ErrorKind::InvalidData.into(),
                     "the helper process sent too few descriptors".to_owned(),
                 ))
             })?;
+
+        let address = SocketAddrV4::new(self.address, 0);
+        let blackhole = ask(&mut holder, Request { kind: Kind::Blackhole, address }).await;
         let netns = Arc::new(NetNamespace {
             address: self.address,
+            has_blackhole: blackhole.is_ok(),
+            proxy_sock_diag: Mutex::new(SockDiag::new(proxy_sock_diag)),
             holder: Arc::new(AsyncMutex::new(holder)),
             namespace,
             ports: watch::Sender::default(),
@@ -209,8 +218,27 @@ impl NetNamespace {
     }
 
     pub(crate) fn listeners(&self) -> BTreeSet<std::net::SocketAddr> {
+        self.query(SockDiag::listeners).unwrap_or_default()
+    }
+
+    /// The ports of the node's UDP sockets now, including ephemeral ones.
+    pub(crate) fn bound_udp_ports(&self) -> io::Result<BTreeSet<u16>> {
+        self.query(SockDiag::bound_udp_ports)
+    }
+
+    /// The time until the last pending retransmission between the node and its proxies.
+    pub(crate) fn last_retransmission(&self) -> io::Result<Duration> {
+        // The node's connections to itself cross no link.
+        let is_peer = |ip: Ipv4Addr| ip != self.address && !ip.is_loopback();
+        let of_node = self.query(|sock_diag| sock_diag.last_retransmission(is_peer))?;
+
+        let proxies = self.proxy_sock_diag.lock().unwrap_or_else(PoisonError::into_inner);
+        Ok(of_node.max(proxies.last_retransmission(is_peer)?))
+    }
+
+    fn query<T>(&self, query: impl FnOnce(&SockDiag) -> io::Result<T>) -> io::Result<T> {
         let scanner = self.scanner.lock().unwrap_or_else(PoisonError::into_inner);
-        scanner.sock_diag.as_ref().and_then(|it| it.listeners().ok()).unwrap_or_default()
+        query(scanner.sock_diag.as_ref().ok_or(io::ErrorKind::Unsupported)?)
     }
 
     /// Records a start or exit of the node.
@@ -316,13 +344,16 @@ impl NetNamespace {
         // Use a separate task for cancellation safety. Otherwise a cancelled call would leave its
         // reply unread, and the next request would receive it.
         let opened = tokio::spawn(async move {
-            let mut holder = holder.lock().await;
-            holder.write_all(&request.bytes()).await?;
-            let mut descriptors = receive(&holder).await.map_err(|(error, _)| error)?;
+            let mut descriptors = ask(&mut *holder.lock().await, request).await?;
             descriptors.pop().ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
         });
         opened.await.unwrap_or_else(|error| Err(io::Error::other(error)))
     }
+}
+
+async fn ask(holder: &mut UnixStream, request: Request) -> io::Result<Vec<OwnedFd>> {
+    holder.write_all(&request.bytes()).await?;
+    receive(holder).await.map_err(|(error, _)| error)
 }
 
 /// Reads a holder's reply.

@@ -16,6 +16,8 @@ pub(super) enum Kind {
     Client = 2,
     /// A UDP socket.
     Udp = 3,
+    /// No socket, but the routing rule that drops marked packets.
+    Blackhole = 4,
 }
 
 /// A request for a socket in the proxy namespace.
@@ -44,6 +46,7 @@ impl Request {
             1 => Kind::Listener,
             2 => Kind::Client,
             3 => Kind::Udp,
+            4 => Kind::Blackhole,
             _ => return Err(io::ErrorKind::InvalidData.into()),
         };
         let (ip, port) = (Ipv4Addr::new(a, b, c, d), u16::from_be_bytes([high, low]));
@@ -79,7 +82,7 @@ mod tests {
     fn requests_and_replies_round_trip() {
         let (mut ours, mut theirs) = UnixStream::pair().unwrap();
         let address = SocketAddrV4::new(Ipv4Addr::new(10, 77, 0, 3), 2380);
-        for kind in [Kind::Listener, Kind::Client, Kind::Udp] {
+        for kind in [Kind::Listener, Kind::Client, Kind::Udp, Kind::Blackhole] {
             let request = Request { kind, address };
             ours.write_all(&request.bytes()).unwrap();
             assert_eq!(Request::read(&mut theirs).unwrap(), Some(request));

@@ -67,6 +67,7 @@ impl Network {
         {
             let Some(connection) = self.connections.get_mut(&id) else { continue };
             let expired = connection.next_expiry(side).filter(|(at, _)| *at <= now);
+            let peer_host = connection.ends[side.other() as usize].host;
             let end = &mut connection.ends[side as usize];
             end.deadline = None;
             match expired {
@@ -76,6 +77,7 @@ impl Network {
                     self.reply(id, side.other(), PacketKind::Data(Vec::new()));
                 }
                 Some((_, Expiry::Abort)) => {
+                    end.has_lost_data = self.blocked_links.contains(&(end.host, peer_host));
                     self.reply(id, side.other(), PacketKind::Reset);
                     self.abort(id, side, Errno::ETIMEDOUT);
                 }
@@ -111,10 +113,36 @@ impl Network {
             return false;
         }
         connection.ends[to as usize].timer.heard(self.now);
-        connection.ends[to.other() as usize].timer.acked(self.now, bytes);
+        *connection.ends[to.other() as usize].blocked_ack.get_or_insert(0) += bytes;
         self.arm(id, to);
-        self.arm(id, to.other());
+        self.deliver_ack(id, to.other(), self.now);
         true
+    }
+
+    /// Gives an endpoint its pending ACK, unless the link from its peer is blocked.
+    fn deliver_ack(&mut self, id: ConnectionId, to: Side, now: Nanos) {
+        let Some(connection) = self.connections.get_mut(&id) else { return };
+        let from_host = connection.ends[to.other() as usize].host;
+        let end = &mut connection.ends[to as usize];
+        if !self.blocked_links.contains(&(from_host, end.host))
+            && let Some(bytes) = end.blocked_ack.take()
+        {
+            end.timer.acked(now, bytes);
+            self.arm(id, to);
+        }
+    }
+
+    pub(super) fn has_lost_data(&self, id: ConnectionId, side: Side) -> bool {
+        self.connections.get(&id).is_some_and(|it| it.ends[side as usize].has_lost_data)
+    }
+
+    /// Replaces the links that hold back ACKs.
+    pub(crate) fn block_acks(&mut self, links: BTreeSet<(usize, usize)>, now: Nanos) {
+        self.blocked_links = links;
+        for id in Vec::from_iter(self.connections.keys().copied()) {
+            self.deliver_ack(id, Side::Caller, now);
+            self.deliver_ack(id, Side::Listener, now);
+        }
     }
 
     /// Handles an RST.

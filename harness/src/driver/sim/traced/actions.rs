@@ -194,6 +194,7 @@ impl Driver for Traced {
         self.schedule_arrivals(datagrams, Timer::Datagram);
         self.cut(table);
         self.update_half_open(table);
+        self.block_acks(table);
         Ok(())
     }
 
@@ -371,6 +372,22 @@ impl Traced {
         self.ended(at, status, true);
     }
 
+    fn hosts(&self, link: &Link) -> Option<(usize, usize)> {
+        let host = |id: &NodeId| {
+            self.sim.index(id).or((id.as_str() == CLIENT_PROGRAM).then_some(self.nodes.len()))
+        };
+        host(&link.from).zip(host(&link.to))
+    }
+
+    fn block_acks(&mut self, table: &LinkTable) {
+        if self.sim.launcher.quirks.unblockable_acks {
+            return;
+        }
+        let blocked =
+            table.iter().filter(|(_, all)| all.iter().any(|it| it.effect == Effect::Block));
+        self.machine.block_acks(blocked.filter_map(|(link, _)| self.hosts(link)).collect());
+    }
+
     /// Breaks the connections on newly cut links.
     fn cut(&mut self, table: &LinkTable) {
         let mut cuts = BTreeSet::new();
@@ -381,10 +398,7 @@ impl Traced {
         let fresh: Vec<(FaultId, Link)> = cuts.difference(&self.cuts).cloned().collect();
         self.cuts = cuts;
         for (fault, link) in fresh {
-            let host = |id: &NodeId| {
-                self.sim.index(id).or((id.as_str() == CLIENT_PROGRAM).then_some(self.nodes.len()))
-            };
-            if let (Some(from), Some(to)) = (host(&link.from), host(&link.to)) {
+            if let Some((from, to)) = self.hosts(&link) {
                 let count = self.machine.reset_between(from, to) as u64;
                 self.evidence.entry(fault).or_default().connections_cut += count;
             }

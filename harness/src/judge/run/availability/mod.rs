@@ -127,9 +127,16 @@ fn narrow(
     };
     let first_exit = manifest.exits.iter().map(|exit| exit.time).min().unwrap_or(Nanos::MAX);
     windows.retain_mut(|window| {
-        let ready = |window: &Window<'_>, at: usize, returned: Nanos| match &statuses {
-            Some(it) => it.caught_up(&manifest.nodes[at], returned, window).unwrap_or(Nanos::MAX),
-            None => returned.saturating_add(nanos(manifest.scenario.recovery_limit.0)),
+        let ready = |window: &Window<'_>, at: usize, returned: Nanos| {
+            // A node that caught up over one link may still be cut off on another.
+            let earlier = manifest.internal.backoffs.iter().filter(|it| it.start < window.to);
+            let connected = earlier.map(|it| it.end).fold(returned, Nanos::max);
+            match &statuses {
+                Some(it) => it
+                    .caught_up(&manifest.nodes[at], returned, window)
+                    .map_or(Nanos::MAX, |time| time.max(connected)),
+                None => connected.saturating_add(nanos(manifest.scenario.recovery_limit.0)),
+            }
         };
         window.to = window.to.min(first_exit);
         window.await_members(limit, ready);
