@@ -13,6 +13,8 @@ mod assertions;
 mod availability;
 mod backends;
 mod bad_input;
+#[cfg(target_arch = "x86_64")]
+mod both_modes;
 mod branching;
 mod bug_reports;
 mod byzantine;
