@@ -223,7 +223,7 @@ pub struct Internal {
     /// Whether faults take the leader from events if nodes have no `status`; see [`Quirks`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows_elections: bool,
-    /// Whether a blocked link drops ACKs, and a process fault reaches orphans; see [`Quirks`].
+    /// Whether a blocked link drops ACKs, and faults take daemons into account; see [`Quirks`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drops_acks: bool,
     /// From the heal of each real-time partition until TCP had retransmitted, if a check needs it.

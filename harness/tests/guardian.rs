@@ -313,8 +313,9 @@ async fn a_daemon_of_a_node_dies_with_it() {
 
 #[tokio::test]
 async fn every_signal_reaches_an_orphan_with_its_own_session_and_environment() {
-    let daemon = "trap 'echo terminated; exit' TERM; echo detached; while :; do sleep 1; done";
-    let script = format!("(env -i setsid sh -c \"{daemon}\" &); trap '' TERM; exec sleep 1000");
+    let daemon =
+        "trap 'sleep 0.1; echo terminated; exit' TERM; echo detached; while :; do sleep 1; done";
+    let script = format!("(env -i setsid sh -c \"{daemon}\" &); exec sleep 1000");
     for mode in MODES {
         let Some(mut scene) = Scene::new("hides", mode).await else { continue };
         let start = scene.sandbox.start("n1", 0, Path::new("/bin/sh"), &["-c", &script]);
@@ -339,10 +340,8 @@ async fn every_signal_reaches_an_orphan_with_its_own_session_and_environment() {
         scene.start(StartNode { incarnation: 1, ..start }).await;
         wait_until("the daemon runs", || scene.sandbox.log().matches("detached").count() == 2);
         scene.signal(1, NodeSignal::Terminate);
-        // Commands are written only while this task waits for an event.
-        scene.signal(1, NodeSignal::Continue);
-        scene.next().await;
-        wait_until("the daemon has the signal", || scene.sandbox.log().contains("terminated"));
+        assert!(scene.exited().await.by_us);
+        assert!(scene.sandbox.log().contains("terminated"), "{mode}: its shutdown is awaited");
         let last = scene.finish().await;
         assert_eq!(last.last(), Some(&GuardianEvent::Finished { orphans_killed: 0 }), "{mode}");
     }

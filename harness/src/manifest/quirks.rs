@@ -57,8 +57,9 @@ pub struct Quirks {
     pub loose_targets: bool,
     /// Under the tracer, a delivered segment is acknowledged even if the reverse link is blocked.
     pub unblockable_acks: bool,
-    /// Under the tracer, a fault on one of a node's processes misses its orphaned descendants.
-    pub spared_orphans: bool,
+    /// Under the tracer, a fault on one of a node's processes misses its daemons, and a graceful
+    /// restart kills all processes when the first has exited.
+    pub ignored_daemons: bool,
 }
 
 impl Manifest {
@@ -88,7 +89,7 @@ impl Manifest {
             faulted_switches: !self.internal.follows_elections,
             loose_targets: !self.internal.follows_elections,
             unblockable_acks: is_lockstep && !self.internal.drops_acks,
-            spared_orphans: is_lockstep && !self.internal.drops_acks,
+            ignored_daemons: is_lockstep && !self.internal.drops_acks,
         }
     }
 

@@ -104,6 +104,21 @@ mod tests {
     }
 
     #[test]
+    fn a_backoff_counts_towards_the_length_of_its_partition() {
+        let promised = Confirmation::new(6, Duration::from_secs(1));
+        let heal = promised.disturbance_max().as_nanos() as u64;
+        let faults = [(0, FaultOp::Inject), (heal, FaultOp::Heal)]
+            .map(|(time, op)| FaultEvent::new(0, time, op, "partition-one"));
+        assert!(are_tolerated(promised, &faults, &[], u64::MAX));
+        assert!(!are_tolerated(
+            promised,
+            &faults,
+            std::slice::from_ref(&(heal..heal + 1)),
+            u64::MAX
+        ));
+    }
+
+    #[test]
     fn only_the_default_pace_keeps_every_schedule_within_the_promises() {
         for (depth, block_ms) in [(2, 1_000), (6, 1_000), (6, 100), (12, 600_000)] {
             let promised = Confirmation::new(depth, Duration::from_millis(block_ms));

@@ -267,3 +267,33 @@ impl<S> DerefMut for Filtered<S> {
         &mut self.socket
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use protocol::framing::Framing;
+
+    use super::*;
+    use crate::net::rule::{CompiledRules, LinkRule};
+    use crate::net::{Delivery, Effect, Link};
+
+    #[tokio::test]
+    async fn a_block_that_the_host_cannot_enforce_is_reported() {
+        let (link, delivery) = (Link::new("n1", "n2"), Delivery::Stream);
+        let table = |rules: &[LinkRule]| {
+            let links = vec![CompiledRules::new(rules, &link, delivery, 0)];
+            Arc::new(Published { links, datagrams: Vec::new() })
+        };
+        let support = Support::None("of a reason".to_owned());
+        let firewall = Arc::new(Firewall::new(table(&[]), Arc::default(), support));
+
+        let (messages, shaper) = Default::default();
+        let (framing, link) = (Framing::Opaque, link.clone());
+        let state = LinkState { index: 0, link, framing, delivery, messages, shaper };
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let _listener = firewall.listener(listener, &state, &state);
+        assert_eq!(firewall.failure(), None);
+
+        firewall.apply(&table(&[LinkRule { fault: FaultId(1), effect: Effect::Block }]));
+        assert_eq!(firewall.failure().as_deref(), Some("of a reason"));
+    }
+}

@@ -3,7 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+
+use results::exit_code::VALID;
 
 use crate::own_networks::allows_with;
 use crate::scene::Scene;
@@ -171,5 +174,47 @@ fn a_node_observes_only_the_documented_differences() {
     ] {
         let key = (case.to_owned(), observation.to_owned());
         assert_eq!(modes[0].get(&key).map(String::as_str), Some(expected), "{key:?}");
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_relative_program_starts_and_answers_the_datagrams_of_test_commands() {
+    let scene = Scene::new("udp-clients");
+    if !allows_with(&scene, "traced-programs", Some("python3")) {
+        return;
+    }
+    let server = scene.file(
+        "server",
+        "#!/bin/sh\nexec python3 -ISc \"import socket\n\
+         port = socket.socket(type=socket.SOCK_DGRAM); port.bind(('', 7002))\n\
+         listener = socket.create_server(('', 7000))\n\
+         while True: port.sendto(*port.recvfrom(9))\"",
+    );
+    std::fs::set_permissions(server, PermissionsExt::from_mode(0o755)).unwrap();
+    // Each datagram has another source port.
+    let ask = scene.file(
+        "ask.py",
+        "import socket, sys\n\
+         def ask(port): port.settimeout(30); port.sendto(b'x', ('n1', 7002)); port.recv(9)\n\
+         for _ in range(int(sys.argv[1])): ask(socket.socket(type=socket.SOCK_DGRAM))\n",
+    );
+
+    for (mode, datagrams) in [("tcp", 5_000), ("lockstep", 5)] {
+        let system = scene.file(
+            "system.toml",
+            format!(
+                r#"name = "echo"
+                command = ["./server"]
+                ports = {{ client = 7000, echo = "7002/udp" }}
+                model = {{ family = "none", durable = true, retry_safe = false, peer_delivery = "fifo" }}
+                commands.during = [["python3", "-IS", {ask:?}, "{datagrams}"]]
+                commands.violations.during = [1]"#
+            ),
+        );
+        let flags = "--nodes 1 --clients 1 --rate 1 --faults none --time-limit 2s";
+        scene
+            .decided(&format!("run --system {system} --mode {mode} {flags} --out {mode}"))
+            .expect(VALID);
     }
 }

@@ -270,21 +270,28 @@ impl Kernel {
         }
         let exit = self.reap_process(process).unwrap_or(Exit::of(status));
         let Process { program, parent, .. } = self.processes[process];
-        match parent {
-            Some(_) => {
-                self.end_vfork(process)?;
-                self.scheduler.wake_after_exit(process, host);
-                self.scheduler.wake_parents(host);
-                self.notice_signals(program)?;
-            }
-            None if self.programs[program].mark_exited() => {
-                self.digest.mix(status as u64);
+        if parent.is_none() {
+            self.programs[program].main_exit = Some((status, exit));
+        }
 
-                self.kill_processes(program);
-                self.programs[program].write_back();
-                self.outputs.push(Output::Exited(program, exit));
-            }
-            None => {}
+        let awaits_others =
+            self.programs[program].awaits_all && !self.processes.live(program).is_empty();
+        if parent.is_some() || awaits_others {
+            self.end_vfork(process)?;
+            self.scheduler.wake_after_exit(process, host);
+            self.scheduler.wake_parents(host);
+            self.notice_signals(program)?;
+        }
+
+        if !awaits_others
+            && let Some((status, exit)) = self.programs[program].main_exit
+            && self.programs[program].mark_exited()
+        {
+            self.digest.mix(status as u64);
+
+            self.kill_processes(program);
+            self.programs[program].write_back();
+            self.outputs.push(Output::Exited(program, exit));
         }
         Ok(())
     }

@@ -388,6 +388,12 @@ impl Machine {
         let _ = self.kernel.notice_signals(program);
     }
 
+    /// From now on, a program ends with its last process instead of its first, so that a daemon can
+    /// finish its shutdown. Its exit is still that of the first.
+    pub fn await_all_processes(&mut self, program: ProcessId) {
+        self.kernel.programs[program].awaits_all = true;
+    }
+
     /// Applies a fault to a host's files below `dir`, as its programs see it.
     pub fn add_disk_fault(&mut self, id: u32, host: usize, dir: PathBuf, fault: DiskFault) {
         self.kernel.disk_faults.add(id, host, dir, fault);

@@ -11,7 +11,7 @@ use crate::fs::directory::Inode;
 use crate::fs::disk::Disk;
 use crate::fs::loss::PowerLoss;
 use crate::network::udp::UdpInjector;
-use crate::process::program::{ChildCrash, Crash};
+use crate::process::program::{ChildCrash, Crash, Exit};
 use crate::random::Random;
 use crate::tracee;
 
@@ -21,6 +21,10 @@ pub(crate) struct Instance {
     init: Pid,
     udp_injector: Option<UdpInjector>,
     has_exited: bool,
+    /// The wait status and exit of its first process.
+    pub(crate) main_exit: Option<(i32, Exit)>,
+    /// Whether it ends with its last process instead of its first.
+    pub(crate) awaits_all: bool,
     /// File operations left until the injected crash.
     crash_countdown: Option<u64>,
     stdout: Option<std::io::PipeReader>,
@@ -58,6 +62,8 @@ impl Instance {
             init,
             udp_injector,
             has_exited,
+            main_exit: None,
+            awaits_all: false,
             crash_countdown,
             stdout_inode: stdout
                 .as_ref()

@@ -81,6 +81,27 @@ fn an_extended_partition_is_healed_once_it_affects_a_message() {
 }
 
 #[test]
+fn a_healed_partition_excuses_silence_until_the_measured_backoff_ends() {
+    let (mut faults, mut nodes) = partition();
+    faults.plan.has_backoff = true;
+    let met = update!(FaultCounters { messages_dropped: 1, ..FaultCounters::default() });
+    faults.counted(FAULT, &met, 10 * MS, &mut Vec::new());
+    let mut out = Vec::new();
+    faults.advance(10 * MS, &mut nodes, &mut out);
+    assert!(out.contains(&Action::MeasureBackoff), "{out:?}");
+
+    advance(&mut faults, &mut nodes, 900 * MS);
+    assert!(!faults.is_healed(), "the measurement is pending");
+    faults.backoff_measured(900 * MS, std::time::Duration::from_secs(5), &mut out);
+    assert_eq!(faults.next_wakeup(), Some(5_900 * MS));
+
+    advance(&mut faults, &mut nodes, 5_899 * MS);
+    assert!(!faults.is_healed() && faults.disturbance(&nodes).is_general);
+    advance(&mut faults, &mut nodes, 5_900 * MS);
+    assert!(faults.is_healed());
+}
+
+#[test]
 fn an_ineffective_partition_is_healed_at_the_limit() {
     let (mut faults, mut nodes) = partition();
     faults.close(5 * MS, &mut Vec::new());

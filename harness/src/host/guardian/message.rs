@@ -106,7 +106,8 @@ pub enum NodeSignal {
     Stop,
     /// SIGCONT to the node and all its descendants.
     Continue,
-    /// The node's stop signal, to the node and all its descendants: a graceful shutdown.
+    /// The node's stop signal, to the node and all its descendants: a graceful shutdown. The node
+    /// then exits with the last of them.
     Terminate,
 }
 

@@ -131,7 +131,8 @@ fn compare_programs(
         match (recorded.programs.get(name).or(named.map(|it| &it.digest)), now) {
             (Some(Some(_)), None) => {
                 return Err(usage(format!(
-                    "program {name} is missing: restore it, or replay a pack of the run"
+                    "program {name} is missing: restore it, or replay a pack of the run. A relative \
+                     path needs the run's working directory"
                 )));
             }
             (Some(Some(then)), Some(now)) if then != now => frontend.note(&differs(name)),

@@ -328,6 +328,9 @@ impl Driver for Traced {
             NodeSignal::Terminate if !self.sim.coordinator.is_stopping() => {
                 self.nodes[at].is_terminating = true;
                 if let Some(program) = self.nodes[at].program {
+                    if !self.sim.launcher.quirks.ignored_daemons {
+                        self.machine.await_all_processes(program);
+                    }
                     self.machine.signal(program, self.nodes[at].stop_signal.number());
                 }
             }

@@ -26,7 +26,7 @@ enum State {
     Stopping,
     /// `Stopped` was reported.
     Stopped,
-    /// The main process has exited.
+    /// The main process has exited, and the others are being killed.
     Exited {
         status: ExitStatus,
         at: Instant,
@@ -42,6 +42,7 @@ pub(super) struct Running {
     reaper: Option<i32>,
     reports: UnixDatagram,
     state: State,
+    main_exit: Option<ExitStatus>,
     stop_signal: Signal,
     /// Whether SIGKILL was sent.
     killed: bool,
@@ -60,6 +61,7 @@ impl Running {
             reaper: Some(spawned.reaper),
             reports: spawned.reports,
             state: State::Running,
+            main_exit: None,
             stop_signal: Signal::from_named_raw(start.stop_signal.number()).unwrap_or(Signal::TERM),
             killed: false,
             terminated: false,
@@ -72,7 +74,7 @@ impl Running {
         self.reports.as_fd()
     }
 
-    /// Whether the main process is alive.
+    /// Whether the main process is alive, or the others are finishing a graceful shutdown.
     pub(super) fn is_alive(&self) -> bool {
         !matches!(self.state, State::Exited { .. })
     }
@@ -116,7 +118,11 @@ impl Running {
     }
 
     pub(super) fn kill(&mut self) {
-        self.killed |= self.is_alive();
+        if self.is_alive() {
+            self.killed = true;
+            // A shutdown that needs SIGKILL was not graceful, however the main process ended.
+            self.main_exit = self.main_exit.map(|_| KILLED);
+        }
         let victims = self.reaper.map(family::kill).unwrap_or_default();
         self.victims.extend(victims.iter().filter(|it| it.pid != self.pid).map(Process::id));
     }
@@ -134,8 +140,8 @@ impl Running {
             return None;
         }
 
-        let main = Process::read(self.pid).filter(Process::is_alive)?;
-        Some(self.stopped(main.state, true, signalled.len().saturating_sub(1)))
+        let first = Process::read(signalled.first()?.pid).filter(Process::is_alive)?;
+        Some(self.stopped(first.state, true, signalled.len() - 1))
     }
 
     fn stopped(&mut self, state: char, by_us: bool, descendants: usize) -> GuardianEvent {
@@ -144,9 +150,13 @@ impl Running {
         GuardianEvent::Stopped { node, incarnation, state, by_us, descendants: descendants as u32 }
     }
 
-    /// `None` unless `/proc` shows that the main process is not stopped.
+    /// `None` unless `/proc` shows that the main process, or one that outlives it, is not stopped.
     fn continued(&mut self, by_us: bool) -> Option<GuardianEvent> {
-        let state = Process::read(self.pid).filter(|it| !matches!(it.state, 'T' | 't'))?.state;
+        let process = match self.main_exit {
+            None => Process::read(self.pid),
+            Some(_) => self.processes().pop(),
+        };
+        let state = process.filter(|it| !matches!(it.state, 'T' | 't'))?.state;
         self.state = State::Running;
         let (node, incarnation) = (self.node.clone(), self.incarnation);
         Some(GuardianEvent::Continued { node, incarnation, state, by_us })
@@ -161,9 +171,7 @@ impl Running {
         let mut events = Vec::new();
         while let Some(report) = Report::receive(&self.reports) {
             match (report, self.state) {
-                (Report::Exited(status), _) => {
-                    self.state = State::Exited { status, at: Instant::now() };
-                }
+                (Report::Exited(status), _) => self.main_exit = Some(status),
                 (Report::Stopped, State::Running) if !self.killed => {
                     let is_current = Process::read(self.pid).is_some_and(|it| it.state == 'T');
                     events.extend(is_current.then(|| self.stopped('T', false, 0)));
@@ -173,16 +181,29 @@ impl Running {
             }
         }
 
+        if self.is_alive()
+            && let Some(status) = self.final_status()
+        {
+            self.state = State::Exited { status, at: Instant::now() };
+        }
         match self.state {
             State::Exited { .. } => self.kill(),
-            // The reaper was killed, so the main process got its parent-death signal.
-            _ if self.reaper.is_none() => {
-                self.state = State::Exited { status: KILLED, at: Instant::now() };
-            }
             State::Stopping => events.extend(self.stop()),
             State::Running | State::Stopped => {}
         }
         events
+    }
+
+    /// The node's exit status, once none of its processes has a reason to go on.
+    fn final_status(&self) -> Option<ExitStatus> {
+        // Without a report, the reaper was killed, and the main process got its parent-death signal.
+        if self.reaper.is_none() {
+            return Some(self.main_exit.unwrap_or(KILLED));
+        }
+
+        // A wrapper may die of the stop signal at once, while its daemon still saves its state.
+        let is_shutting_down = self.terminated && !self.killed;
+        self.main_exit.filter(|_| !is_shutting_down)
     }
 
     /// The node's exit, once all its processes have exited or exceeded [`LINGER_MAX`].
