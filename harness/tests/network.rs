@@ -234,6 +234,26 @@ async fn a_blocked_connection_resumes_without_loss_after_its_backoff() {
 }
 
 #[tokio::test]
+async fn a_block_that_keeps_acknowledging_holds_streams_and_drops_messages_in_one_direction() {
+    for (framing, expected) in [(Framing::Opaque, "one\ntwo\n"), (Framing::Lines, "two\n")] {
+        let fixture = fixture(framing, true).await;
+        let (mut near, mut far) = fixture.connected().await;
+        let mut table = table(&[("n1", "n2", F1, Effect::Block)]);
+        table.keep_acknowledging(F1);
+        fixture.network.publish(&table).unwrap();
+
+        send(&mut near, "one\n").await;
+        fixture.until("the first line", |it| it.bytes_held + it.messages_dropped > 0).await;
+        send(&mut far, "back\n").await;
+        expect(&mut near, "back\n").await;
+
+        fixture.publish(&[]);
+        send(&mut near, "two\n").await;
+        expect(&mut far, expected).await;
+    }
+}
+
+#[tokio::test]
 async fn a_connect_waits_for_both_directions() {
     for blocked in [("n1", "n2"), ("n2", "n1")] {
         let fixture = fixture(Framing::Opaque, false).await;

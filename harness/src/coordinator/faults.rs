@@ -73,6 +73,8 @@ pub struct Faults {
     backoff: Option<backoff::Backoff>,
     /// The end of the quiet period that tests have asked for.
     quiet_until: Option<Nanos>,
+    /// The length of one that has yet to begin, because TCP still backs off.
+    owed_quiet: Option<Duration>,
     /// Whether a difference of states is being confirmed.
     is_suspended: bool,
     /// The fault phase is over.
@@ -177,6 +179,7 @@ impl Faults {
             active: BTreeMap::new(),
             backoff: None,
             quiet_until: None,
+            owed_quiet: None,
             is_suspended: false,
             is_closed: false,
             healed: VecDeque::new(),
@@ -495,6 +498,9 @@ impl Faults {
         for (id, fault) in &self.active {
             if fault.flap.is_some_and(|flap| flap.is_up) {
                 continue;
+            }
+            if self.plan.has_backoff && fault.is_exact() {
+                table.keep_acknowledging(*id);
             }
             for (from, to, effect) in &fault.links {
                 table.add(Link::new(from.clone(), to.clone()), *id, *effect);

@@ -79,6 +79,11 @@ impl Coordinator {
         self.is_healed() && !matches!(self.phase, Phase::Recovering(_))
     }
 
+    /// Whether a fault drops the segments of the kernel's TCP, or a connection still backs off.
+    pub fn disrupts_tcp(&self) -> bool {
+        self.faults.disrupts_tcp()
+    }
+
     /// Whether the recovery waits for a port to open, or for a container's health check.
     pub fn awaits_survey(&self) -> bool {
         matches!(self.phase, Phase::Recovering(_)) && self.nodes.absences().are_awaited()

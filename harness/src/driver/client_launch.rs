@@ -95,7 +95,8 @@ impl Launcher {
             directories.extend([runner::DIRECTORY, READY]);
             directories.extend(commands.is_project.then_some(NODES));
             let script = run.join(READY).join(STOP_FAULTS_NAME);
-            write_file(&script, antithesis::STOP_FAULTS_SCRIPT.as_bytes())?;
+            let wait = if self.scratch.is_some() { "" } else { antithesis::AWAIT_TCP_SCRIPT };
+            write_file(&script, [antithesis::STOP_FAULTS_SCRIPT, wait].concat().as_bytes())?;
             std::fs::set_permissions(&script, Permissions::from_mode(0o755))
                 .map_err(|source| results::Error::Io { doing: "create", path: script, source })?;
 
@@ -128,7 +129,7 @@ impl Launcher {
 
                 let command = self.own_command(runner::SUBCOMMAND, &folder.join(&path));
                 let supervision = supervisor::Spec {
-                    has_subreapers: false,
+                    checks_daemons: false,
                     user: Some(container.user),
                     init: Vec::new(),
                     processes: vec![supervisor::Process {
@@ -223,6 +224,12 @@ impl Launcher {
         let text = std::fs::read_to_string(path).ok()?;
         let read = std::mem::replace(&mut self.quiet_requests_read, text.len() as u64);
         antithesis::quiet_period(text.get(read as usize..)?).map(Event::Quiet)
+    }
+
+    /// Tells the program of `ANTITHESIS_STOP_FAULTS` whether it has to wait.
+    pub(super) fn mark_tcp_disrupted(&self, is_disrupted: bool) -> std::io::Result<()> {
+        let path = self.run_dir.path().join(READY).join(antithesis::TCP_DISRUPTED);
+        if is_disrupted { std::fs::write(path, "") } else { std::fs::remove_file(path) }
     }
 
     fn runner_spec(

@@ -440,7 +440,7 @@ impl Launcher {
         let init = init.collect::<Result<_, _>>()?;
         Ok(supervisor::Spec {
             user: None,
-            has_subreapers: processes.len() > 1 && !self.quirks.ignored_daemons,
+            checks_daemons: processes.len() > 1 && !self.quirks.ignored_daemons,
             init,
             processes,
             is_traced: false,

@@ -25,7 +25,12 @@ pub const STOP_FAULTS_SCRIPT: &str = r#"#!/bin/sh
 case $1 in '' | *[!0-9.]*) echo 'usage: $ANTITHESIS_STOP_FAULTS SECONDS' >&2; exit 2 ;; esac
 echo "$1" >>"${0%/*}/.quiet"
 "#;
+/// Its end in real time. It waits while [`TCP_DISRUPTED`] exists, because its caller expects a
+/// working network for the whole period.
+pub const AWAIT_TCP_SCRIPT: &str = r#"while [ -e "${0%/*}/.disrupted" ]; do sleep 0.1 || sleep 1; done
+"#;
 pub const QUIET_REQUESTS: &str = ".quiet";
+pub const TCP_DISRUPTED: &str = ".disrupted";
 
 /// Creates the output files of an incarnation in `dir`, and puts their paths in `env`. The program
 /// sees `dir` at `seen_as`.

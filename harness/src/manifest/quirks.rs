@@ -57,8 +57,8 @@ pub struct Quirks {
     pub loose_targets: bool,
     /// Under the tracer, a delivered segment is acknowledged even if the reverse link is blocked.
     pub unblockable_acks: bool,
-    /// Under the tracer, a fault on one of a node's processes misses its daemons, and a graceful
-    /// restart kills all processes when the first has exited.
+    /// Under the tracer, a fault on one of a node's processes counts although it may miss a daemon, and
+    /// a graceful restart kills all processes when the first has exited.
     pub ignored_daemons: bool,
 }
 

@@ -39,7 +39,6 @@ impl Sockets {
             }
         };
 
-        // The kernel's timer wheel may fire a timer an eighth of its period late.
-        Ok(longest + longest / 8 + limits::RETRANSMISSION_SLACK)
+        Ok(longest + limits::RETRANSMISSION_SLACK)
     }
 }

@@ -50,18 +50,28 @@ struct Socket {
     /// The indexes of the links from and to the node that it faces.
     from_node: usize,
     to_node: usize,
-    is_listener: bool,
-    /// The fault for which it drops incoming segments.
-    incoming_dropped_by: Option<FaultId>,
+    role: Role,
+    /// The fault to which its drops are attributed.
+    dropped_by: Option<FaultId>,
+    drops_incoming: bool,
     drops_outgoing: bool,
     /// Its drop counter, as far as it is accounted for.
     counted: u32,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Connection,
+    Listener,
+    /// A listener for a port that the peer has closed. It exists only to keep the kernel from
+    /// refusing connections through a partition, so it never accepts one.
+    ClosedPort,
+}
+
 /// A socket that obeys the link table, until it is dropped or released.
 pub(super) struct Filtered<S> {
     // Fields are dropped in order, so the firewall never sees a closed descriptor.
-    _entry: Entry,
+    entry: Entry,
     socket: S,
 }
 
@@ -93,18 +103,20 @@ impl Firewall {
     ) -> Filtered<TcpStream> {
         // An accepted socket inherits a filter that its listener got during the handshake.
         let _ = drop_incoming(socket.as_fd(), false);
-        self.add(socket, Socket::new(from_node, to_node, false))
+        self.add(socket, Socket::new(from_node, to_node, Role::Connection))
     }
 
     /// Filters a listener. It drops SYNs while either link is blocked, because a handshake needs
-    /// both.
+    /// both. Unless the peer's port `is_open`, it must already be dropping them.
     pub(super) fn listener(
         self: &Arc<Self>,
         socket: TcpListener,
         from_node: &LinkState,
         to_node: &LinkState,
+        is_open: bool,
     ) -> Filtered<TcpListener> {
-        self.add(socket, Socket::new(from_node, to_node, true))
+        let state = Socket::new(from_node, to_node, Role::of_port(is_open));
+        self.add(socket, Socket { drops_incoming: !is_open, ..state })
     }
 
     fn add<S: AsFd>(self: &Arc<Self>, socket: S, mut state: Socket) -> Filtered<S> {
@@ -115,7 +127,7 @@ impl Firewall {
 
         let fd = socket.as_fd().as_raw_fd();
         sockets.insert(fd, state);
-        Filtered { _entry: Entry { firewall: Arc::clone(self), fd }, socket }
+        Filtered { entry: Entry { firewall: Arc::clone(self), fd }, socket }
     }
 
     /// Applies a table to all sockets.
@@ -147,47 +159,50 @@ impl Firewall {
         socket: &mut Socket,
         table: &Published,
     ) -> Result<(), String> {
-        let from_node = table.rules(socket.from_node).blocked_by();
-        let to_node = table.rules(socket.to_node).blocked_by();
+        let from_node = table.dropped_by[socket.from_node];
+        let to_node = table.dropped_by[socket.to_node];
         let blocked_by = from_node.or(to_node);
-        let was_blocked = socket.incoming_dropped_by.is_some() || socket.drops_outgoing;
-        if blocked_by.is_none() && !was_blocked {
+        let is_unaffected = blocked_by.is_none() && socket.role != Role::ClosedPort;
+        if is_unaffected && !socket.drops_incoming && !socket.drops_outgoing {
             return Ok(());
         }
 
         let wants_outgoing = match &self.support {
             Support::None(why) => return Err(why.clone()),
             Support::Incoming => false,
-            Support::IncomingAndOutgoing => to_node.is_some() && !socket.is_listener,
+            Support::IncomingAndOutgoing => to_node.is_some() && socket.role == Role::Connection,
         };
         if wants_outgoing != socket.drops_outgoing && drop_outgoing(fd, wants_outgoing).is_ok() {
             socket.drops_outgoing = wants_outgoing;
         }
 
-        let dropped_by = if socket.drops_outgoing { from_node } else { blocked_by };
         self.count_drops(fd, socket);
-        if dropped_by.is_some() != socket.incoming_dropped_by.is_some() {
+        socket.dropped_by = if socket.drops_outgoing { from_node } else { blocked_by };
+        let wants_incoming = socket.dropped_by.is_some() || socket.role == Role::ClosedPort;
+        if wants_incoming != socket.drops_incoming {
             socket.counted = drops(fd).unwrap_or(0);
-            drop_incoming(fd, dropped_by.is_some()).map_err(|error| {
+            drop_incoming(fd, wants_incoming).map_err(|error| {
                 format!("this host does not let a socket drop packets ({error})")
             })?;
+            socket.drops_incoming = wants_incoming;
         }
-        socket.incoming_dropped_by = dropped_by;
 
-        if !socket.is_listener {
+        if socket.role == Role::Connection {
             probe_node(fd, blocked_by.is_none());
         }
         Ok(())
     }
 
     fn count_drops(&self, fd: BorrowedFd<'_>, socket: &mut Socket) {
-        let Some(fault) = socket.incoming_dropped_by else { return };
+        let Some(fault) = socket.dropped_by.filter(|_| socket.drops_incoming) else { return };
         let Some(total) = drops(fd) else { return };
         let new = total.wrapping_sub(std::mem::replace(&mut socket.counted, total));
 
         let counters = self.counters.of(fault);
-        let counter =
-            if socket.is_listener { &counters.dials_held } else { &counters.messages_dropped };
+        let counter = match socket.role {
+            Role::Connection => &counters.messages_dropped,
+            Role::Listener | Role::ClosedPort => &counters.dials_held,
+        };
         LiveCounters::add(counter, new.into());
     }
 
@@ -215,13 +230,20 @@ fn borrow(fd: &RawFd) -> BorrowedFd<'_> {
     unsafe { BorrowedFd::borrow_raw(*fd) }
 }
 
+impl Role {
+    fn of_port(is_open: bool) -> Role {
+        if is_open { Role::Listener } else { Role::ClosedPort }
+    }
+}
+
 impl Socket {
-    fn new(from_node: &LinkState, to_node: &LinkState, is_listener: bool) -> Socket {
+    fn new(from_node: &LinkState, to_node: &LinkState, role: Role) -> Socket {
         Socket {
             from_node: from_node.index,
             to_node: to_node.index,
-            is_listener,
-            incoming_dropped_by: None,
+            role,
+            dropped_by: None,
+            drops_incoming: false,
             drops_outgoing: false,
             counted: 0,
         }
@@ -235,7 +257,7 @@ impl Drop for Entry {
         let fd = borrow(&self.fd);
         self.firewall.count_drops(fd, &mut socket);
 
-        if socket.incoming_dropped_by.is_some() {
+        if socket.drops_incoming && socket.role == Role::Connection {
             let _ = drop_incoming(fd, false);
         }
         if socket.drops_outgoing {
@@ -244,10 +266,24 @@ impl Drop for Entry {
     }
 }
 
+impl Filtered<TcpListener> {
+    /// Records whether the peer listens on the port that this listener stands in for.
+    pub(super) fn set_open(&self, is_open: bool) {
+        let Entry { firewall, fd } = &self.entry;
+        let State { table, sockets, failure } = &mut *firewall.lock();
+        let Some(socket) = sockets.get_mut(fd) else { return };
+
+        socket.role = Role::of_port(is_open);
+        if let Err(why) = firewall.update(self.socket.as_fd(), socket, table) {
+            failure.get_or_insert(why);
+        }
+    }
+}
+
 impl Filtered<TcpStream> {
     /// The plain socket, which no longer drops or probes.
     pub(super) fn release(self) -> TcpStream {
-        let Filtered { _entry: entry, socket } = self;
+        let Filtered { entry, socket } = self;
         drop(entry);
         probe_node(socket.as_fd(), false);
         socket
@@ -273,27 +309,25 @@ mod tests {
     use protocol::framing::Framing;
 
     use super::*;
-    use crate::net::rule::{CompiledRules, LinkRule};
-    use crate::net::{Delivery, Effect, Link};
+    use crate::net::{Delivery, Link};
 
     #[tokio::test]
     async fn a_block_that_the_host_cannot_enforce_is_reported() {
-        let (link, delivery) = (Link::new("n1", "n2"), Delivery::Stream);
-        let table = |rules: &[LinkRule]| {
-            let links = vec![CompiledRules::new(rules, &link, delivery, 0)];
-            Arc::new(Published { links, datagrams: Vec::new() })
+        let table = |fault: Option<FaultId>| {
+            let (links, datagrams) = Default::default();
+            Arc::new(Published { links, datagrams, dropped_by: vec![fault] })
         };
         let support = Support::None("of a reason".to_owned());
-        let firewall = Arc::new(Firewall::new(table(&[]), Arc::default(), support));
+        let firewall = Arc::new(Firewall::new(table(None), Arc::default(), support));
 
         let (messages, shaper) = Default::default();
-        let (framing, link) = (Framing::Opaque, link.clone());
+        let (link, framing, delivery) = (Link::new("n1", "n2"), Framing::Opaque, Delivery::Stream);
         let state = LinkState { index: 0, link, framing, delivery, messages, shaper };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let _listener = firewall.listener(listener, &state, &state);
+        let _listener = firewall.listener(listener, &state, &state, true);
         assert_eq!(firewall.failure(), None);
 
-        firewall.apply(&table(&[LinkRule { fault: FaultId(1), effect: Effect::Block }]));
+        firewall.apply(&table(Some(FaultId(1))));
         assert_eq!(firewall.failure().as_deref(), Some("of a reason"));
     }
 }

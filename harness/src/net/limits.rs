@@ -24,6 +24,8 @@ pub(super) const IO_THREADS_MAX: usize = 8;
 pub(super) const BUSY_POLL: Duration = Duration::from_micros(30);
 /// A connect over loopback counts as refused after this long.
 pub(super) const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
+/// The accept queue of a proxy. The kernel caps it at `net.core.somaxconn`.
+pub(super) const BACKLOG: u32 = 4_096;
 /// Pause after a failed `accept`, which mostly means that descriptors ran out.
 pub(super) const ACCEPT_RETRY: Duration = Duration::from_millis(20);
 /// The number of nodes that fit into one /24.

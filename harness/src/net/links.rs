@@ -28,15 +28,12 @@ pub(super) struct Published {
     pub(super) links: Vec<CompiledRules>,
     /// The same rules for UDP, which has whole messages on every link.
     pub(super) datagrams: Vec<CompiledRules>,
+    /// The fault for which the firewall drops a link's segments.
+    pub(super) dropped_by: Vec<Option<FaultId>>,
 }
 
 impl Published {
     pub(super) fn rules(&self, link: usize) -> &CompiledRules {
         &self.links[link]
-    }
-
-    /// The first fault that blocks one of these links.
-    pub(super) fn blocked_by(&self, links: &[&LinkState]) -> Option<FaultId> {
-        links.iter().find_map(|link| self.rules(link.index).blocked_by())
     }
 }

@@ -5,15 +5,21 @@
 //! times out whether or not the peer is alive.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::io;
 use std::net::SocketAddrV4;
+use std::os::fd::AsFd as _;
 use std::sync::Arc;
 
+use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 
+use super::firewall::Filtered;
 use super::limits;
+use super::links::Published;
 use super::netns::NetNamespace;
 use super::proxy::Proxy;
+use super::socket_filter::drop_incoming;
 
 /// The listeners for all TCP ports of one peer.
 pub(super) struct PeerListeners {
@@ -82,6 +88,18 @@ struct ProxyListener {
     ports: watch::Receiver<BTreeSet<u16>>,
 }
 
+/// Why a port needs a listener.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Need {
+    None,
+    /// The peer listens.
+    Accept,
+    /// It does not, but a link is blocked.
+    DropSyns,
+}
+
+type Table = watch::Receiver<Arc<Published>>;
+
 /// Counts a listener among the open ones of a peer's port, until it is dropped.
 struct StandIn<'a>(&'a NetNamespace, u16);
 
@@ -102,43 +120,66 @@ impl ProxyListener {
     /// Opens and closes the listener as the peer's ports and the links change.
     async fn run(mut self) {
         let (proxy, peer) = (Arc::clone(&self.proxy), Arc::clone(&self.peer));
+        let mut table = proxy.shared.table.subscribe();
         loop {
-            self.until_needed(true).await;
-            match self.netns.listen(self.address).await {
-                Ok(listener) => {
-                    let listener = proxy.filter(listener);
-                    let _stand_in = StandIn::new(&peer, self.address.port());
-                    tokio::select! {
-                        biased;
-                        () = self.until_needed(false) => {}
-                        () = Arc::clone(&proxy).accept(&listener) => return,
-                    }
-                }
+            while self.need(&mut table) == Need::None {
+                self.changed(&mut table).await;
+            }
+            let listener = match self.listen(&mut table).await {
+                Ok(listener) => listener,
                 Err(error) => {
                     super::descriptors::note(&error);
                     tracing::warn!(address = %self.address, %error, "cannot listen on a peer's address");
                     tokio::time::sleep(limits::ACCEPT_RETRY).await;
+                    continue;
                 }
+            };
+
+            let port = self.address.port();
+            let follow = async {
+                while let need @ (Need::Accept | Need::DropSyns) = self.need(&mut table) {
+                    listener.set_open(need == Need::Accept);
+                    let _stand_in = (need == Need::Accept).then(|| StandIn::new(&peer, port));
+                    self.changed(&mut table).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = follow => {}
+                () = Arc::clone(&proxy).accept(&listener) => return,
             }
         }
     }
 
-    /// Waits until the listener is needed, or with `false`, until it no longer is.
-    async fn until_needed(&mut self, awaited: bool) {
-        let Proxy { shared, forward, reverse, .. } = &*self.proxy;
-        let mut table = shared.table.subscribe();
-        loop {
-            let is_listening = self.ports.borrow_and_update().contains(&self.address.port());
-            let is_blocked = table.borrow_and_update().blocked_by(&[forward, reverse]).is_some();
-            if (is_listening || is_blocked) == awaited {
-                return;
-            }
+    async fn listen(&mut self, table: &mut Table) -> io::Result<Filtered<TcpListener>> {
+        let socket = self.netns.bind_listener(self.address).await?;
+        // The filter precedes listen(2), so that a dead peer never seems to accept.
+        let is_open = self.need(table) == Need::Accept;
+        if !is_open {
+            drop_incoming(socket.as_fd(), true)?;
+        }
+        Ok(self.proxy.filter(socket.listen(limits::BACKLOG)?, is_open))
+    }
 
-            // `self` keeps both senders alive.
-            tokio::select! {
-                _ = self.ports.changed() => {}
-                _ = table.changed() => {}
-            }
+    fn need(&mut self, table: &mut Table) -> Need {
+        let Proxy { shared, forward, reverse, .. } = &*self.proxy;
+        let table = table.borrow_and_update();
+        let is_blocked = [forward, reverse].iter().any(|it| table.dropped_by[it.index].is_some());
+
+        if self.ports.borrow_and_update().contains(&self.address.port()) {
+            Need::Accept
+        } else if is_blocked && shared.firewall.is_supported() {
+            Need::DropSyns
+        } else {
+            Need::None
+        }
+    }
+
+    async fn changed(&mut self, table: &mut Table) {
+        // `self` keeps both senders alive.
+        tokio::select! {
+            _ = self.ports.changed() => {}
+            _ = table.changed() => {}
         }
     }
 }

@@ -272,7 +272,7 @@ impl Network {
         let shared = Arc::clone(&self.shared);
         let target = Route::Loopback(target.peer);
         let proxy = Arc::new(Proxy { shared, forward, reverse, target, alive });
-        let listener = proxy.filter(listener);
+        let listener = proxy.filter(listener, true);
         self.acceptors.push(tokio::spawn(async move { proxy.accept(&listener).await }));
         Ok(())
     }
@@ -572,5 +572,6 @@ fn compile(links: &BTreeMap<Link, Arc<LinkState>>, table: &LinkTable, seed: u64)
     Published {
         links: states.iter().map(|it| rules(it, it.delivery)).collect(),
         datagrams: states.iter().map(|it| rules(it, Delivery::Lossy)).collect(),
+        dropped_by: states.iter().map(|it| table.dropped_by(&it.link)).collect(),
     }
 }

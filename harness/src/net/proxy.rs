@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 
 use super::connection::{Broken, Side, proxy_connection, reset_when_dropped};
 use super::counters::LiveCounters;
-use super::effect::FaultId;
+use super::effect::{Delivery, FaultId};
 use super::firewall::Filtered;
 use super::limits;
 use super::links::LinkState;
@@ -29,9 +29,9 @@ pub(super) struct Proxy {
 }
 
 impl Proxy {
-    /// Makes a listener drop SYNs while either link is blocked.
-    pub(super) fn filter(&self, listener: TcpListener) -> Filtered<TcpListener> {
-        self.shared.firewall.listener(listener, &self.forward, &self.reverse)
+    /// See [`super::firewall::Firewall::listener`].
+    pub(super) fn filter(&self, listener: TcpListener, is_open: bool) -> Filtered<TcpListener> {
+        self.shared.firewall.listener(listener, &self.forward, &self.reverse, is_open)
     }
 
     /// Accepts connections until it is cancelled. Their number has no limit of its own, at which
@@ -102,7 +102,8 @@ impl Proxy {
         }
     }
 
-    /// Dials the target, once neither direction is blocked.
+    /// Dials the target. On a stream link this waits until neither direction is blocked. On a lossy
+    /// link it connects at once, and the rules apply to each message.
     async fn dial(&self, near: &TcpStream) -> Dialled {
         let links: [&LinkState; 2] = [&self.forward, &self.reverse];
         let mut has_waited = false;
@@ -111,7 +112,9 @@ impl Proxy {
                 has_waited = true;
                 LiveCounters::add(&self.shared.counters.of(fault).dials_held, 1);
             };
-            self.shared.unblocked(&links, count).await;
+            if self.forward.delivery == Delivery::Stream {
+                self.shared.unblocked(&links, count).await;
+            }
             if has_waited && gave_up(near) {
                 // On a real network its SYN would never have arrived, so its data must not either.
                 return Dialled::GivenUp;

@@ -68,7 +68,10 @@ impl Shared {
         let mut table = self.table.subscribe();
         let mut seen = false;
         loop {
-            let blocked_by = table.borrow_and_update().blocked_by(links);
+            let blocked_by = {
+                let now = table.borrow_and_update();
+                links.iter().find_map(|link| now.rules(link.index).blocked_by())
+            };
             let Some(fault) = blocked_by else { return };
             if !seen {
                 on_block(fault);

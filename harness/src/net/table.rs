@@ -1,6 +1,6 @@
 //! The active rules of all links, published as a whole.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::NodeId;
 
@@ -14,6 +14,8 @@ pub const CLIENTS_HOST: &str = "clients";
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LinkTable {
     rules: BTreeMap<Link, Vec<LinkRule>>,
+    /// See [`LinkTable::keep_acknowledging`].
+    acknowledging: BTreeSet<FaultId>,
 }
 
 impl LinkTable {
@@ -27,6 +29,18 @@ impl LinkTable {
         self.rules.entry(link).or_default().push(LinkRule { fault, effect });
     }
 
+    /// Makes the proxies acknowledge the data that this fault blocks, instead of dropping packets.
+    /// No TCP timeout expires then, but the links work again at the very moment of the heal.
+    pub fn keep_acknowledging(&mut self, fault: FaultId) {
+        self.acknowledging.insert(fault);
+    }
+
+    /// The first fault for which the proxies drop a link's packets.
+    pub(super) fn dropped_by(&self, link: &Link) -> Option<FaultId> {
+        let blocks = self.of(link).iter().filter(|rule| rule.effect == Effect::Block);
+        blocks.map(|rule| rule.fault).find(|fault| !self.acknowledging.contains(fault))
+    }
+
     /// Moves to the links of the shared client program the rules of [`CLIENTS_HOST`], and the
     /// `lose-reply` rules of single clients.
     pub(crate) fn through_program(
@@ -34,7 +48,8 @@ impl LinkTable {
         program: &NodeId,
         is_node: impl Fn(&NodeId) -> bool,
     ) -> LinkTable {
-        let mut table = LinkTable::new();
+        let acknowledging = self.acknowledging.clone();
+        let mut table = LinkTable { acknowledging, ..LinkTable::new() };
         for (link, rules) in self.iter() {
             let end = |id: &NodeId| if id.as_str() == CLIENTS_HOST { program } else { id }.clone();
             let link = &Link::new(end(&link.from), end(&link.to));

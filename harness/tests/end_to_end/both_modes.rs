@@ -6,9 +6,9 @@ use std::fmt::Write as _;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use results::exit_code::VALID;
+use results::exit_code::{UNKNOWN, VALID};
 
-use crate::own_networks::allows_with;
+use crate::own_networks::{allows_with, raft};
 use crate::scene::Scene;
 
 /// The name of each case in the manual, its fault, and its parameters. `T` is the target, and the
@@ -65,7 +65,7 @@ fn system(scene: &Scene) -> String {
         count = 2
         clients = false
         command = ["sleep", "999"]
-        processes.server.command = [{python}, "target"]"#,
+        processes.server.command = [{python}, "daemon"]"#,
         format!("{peers:?}").trim_matches(['[', ']']),
         CASES.len(),
     );
@@ -217,4 +217,26 @@ fn a_relative_program_starts_and_answers_the_datagrams_of_test_commands() {
             .decided(&format!("run --system {system} --mode {mode} {flags} --out {mode}"))
             .expect(VALID);
     }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_process_fault_that_may_miss_a_daemon_has_no_evidence() {
+    let scene = Scene::new("process-daemon");
+    if !allows_with(&scene, "traced-programs", None) {
+        return;
+    }
+    let side = r#"processes.side.command = ["sh", "-c", "(setsid sleep 999 &); exec sleep 999"]"#;
+    let system = raft(&scene, side);
+    let scenario = scene.file(
+        "scenario.toml",
+        r#"faults = []
+        fault = [{ kind = "process-kill", targets = ["n1"], at = "1s", params = { process = "side" } }]"#,
+    );
+
+    let flags = "--nodes 1 --time-limit 2s --rate 20 --min-ok 1 --out out";
+    scene.whitewater(&format!("run {scenario} --system {system} {flags}")).expect(UNKNOWN);
+    let log = std::fs::read_to_string(scene.only_run("out").join("nodes/n1/log")).unwrap();
+    assert!(log.contains("a daemon may have escaped"), "{log}");
+    scene.wait_nothing_left();
 }

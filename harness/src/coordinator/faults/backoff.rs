@@ -30,11 +30,28 @@ impl Backoff {
     }
 }
 
+impl ActiveFault {
+    /// Whether its links must work again at the very moment of a change, as those of a script's
+    /// stages and of the rounds of twins must. A backoff would blur their sequence.
+    pub(super) fn is_exact(&self) -> bool {
+        self.stage_end.is_some() || self.rounds.is_some()
+    }
+
+    fn drops_packets(&self) -> bool {
+        !self.is_exact() && self.links.iter().any(|(_, _, effect)| *effect == Effect::Block)
+    }
+}
+
 impl Faults {
+    /// Whether a fault drops the segments of the kernel's TCP, or a connection still backs off.
+    pub fn disrupts_tcp(&self) -> bool {
+        self.backoff.is_some()
+            || self.plan.has_backoff && self.active.values().any(ActiveFault::drops_packets)
+    }
+
     /// Call this after the links of a healed fault were restored.
     pub(super) fn begin_backoff(&mut self, fault: &ActiveFault, now: Nanos, out: &mut Vec<Action>) {
-        let has_blocked = fault.links.iter().any(|(_, _, effect)| *effect == Effect::Block);
-        if !self.plan.has_backoff || !has_blocked {
+        if !self.plan.has_backoff || !fault.drops_packets() {
             return;
         }
 
@@ -60,6 +77,7 @@ impl Faults {
     pub(super) fn expire_backoff(&mut self, now: Nanos) {
         if self.backoff.take_if(|it| it.end().is_some_and(|end| end <= now)).is_some() {
             self.rejoining.healed(now, std::iter::empty());
+            self.begin_owed_quiet(now);
         }
     }
 }

@@ -10,10 +10,20 @@ use crate::coordinator::nodes::Nodes;
 use crate::coordinator::pending_fault::PendingFault;
 
 impl Faults {
-    /// Ends the active faults, and injects no others during this period.
+    /// Ends the active faults, and injects no others during this period. It begins once TCP has
+    /// recovered from them.
     pub fn keep_quiet(&mut self, now: Nanos, period: Duration) {
-        self.quiet_until = self.quiet_until.max(Some(now.saturating_add(nanos(period))));
+        self.owed_quiet = self.owed_quiet.max(Some(period));
+        self.begin_owed_quiet(now);
         self.end(now, None);
+    }
+
+    pub(super) fn begin_owed_quiet(&mut self, now: Nanos) {
+        let Some(period) = self.owed_quiet else { return };
+        self.quiet_until = self.quiet_until.max(Some(now.saturating_add(nanos(period))));
+        if !self.disrupts_tcp() {
+            self.owed_quiet = None;
+        }
     }
 
     /// The node that gets no faults because it stops them, once they have really been stopped.
@@ -41,7 +51,7 @@ impl Faults {
         now: Nanos,
         nodes: &Nodes,
     ) -> Option<&'static str> {
-        if self.quiet_until.is_some_and(|end| now < end) {
+        if self.owed_quiet.is_some() || self.quiet_until.is_some_and(|end| now < end) {
             return Some("a test called ANTITHESIS_STOP_FAULTS");
         }
         if self.is_suspended {

@@ -102,6 +102,34 @@ fn a_healed_partition_excuses_silence_until_the_measured_backoff_ends() {
 }
 
 #[test]
+fn a_quiet_period_begins_after_the_backoff() {
+    let second = std::time::Duration::from_secs(1);
+    let block = json!({
+        "id": FAULT.0, "kind": "partition-one", "at": "0s", "for": "9s", "targets": ["n1"],
+        "params": { "links": ["n1->n2"], "effect": "block" }
+    });
+    let pause = |at| json!({ "kind": "pause-one", "at": at, "for": "1ms", "targets": ["n2"] });
+    let scripts = [block, pause("2s"), pause("3500ms"), pause("4500ms")];
+    let (mut faults, mut nodes) = all_in_force(&scripts, &Timing::default());
+    faults.plan.has_backoff = true;
+
+    let (mut out, met) =
+        (Vec::new(), update!(FaultCounters { dials_held: 1, ..Default::default() }));
+    faults.keep_quiet(0, second);
+    faults.counted(FAULT, &met, 0, &mut out);
+    faults.advance(0, &mut nodes, &mut out);
+    faults.backoff_measured(0, 3 * second, &mut out);
+
+    let skips = [2_000, 3_000, 3_500, 4_500].map(|ms| {
+        let mut out = Vec::new();
+        faults.advance(ms * MS, &mut nodes, &mut out);
+        let is_skip = |it: &Action| matches!(it, Action::Fault(it) if format!("{it:?}").contains("STOP_FAULTS"));
+        (faults.disrupts_tcp(), out.iter().any(is_skip))
+    });
+    assert_eq!(skips, [(true, true), (false, false), (false, true), (false, false)]);
+}
+
+#[test]
 fn an_ineffective_partition_is_healed_at_the_limit() {
     let (mut faults, mut nodes) = partition();
     faults.close(5 * MS, &mut Vec::new());

@@ -101,6 +101,8 @@ pub struct RealTime {
     /// Results of actions, queued until the current batch has been executed.
     follow_ups: VecDeque<Event>,
     descriptors: Supply,
+    /// The latest argument of [`Launcher::mark_tcp_disrupted`].
+    is_tcp_disrupted: bool,
 }
 
 impl RealTime {
@@ -327,6 +329,7 @@ impl RealTime {
             ending: None,
             follow_ups: VecDeque::new(),
             descriptors,
+            is_tcp_disrupted: false,
         };
         let inbox =
             Inbox { guardian: guardian_events, events: events_inbox, outputs: outputs_inbox };
@@ -403,6 +406,7 @@ impl RealTime {
             }
             let actions = self.coordinator.handle(now, event);
             self.execute(now, actions).await;
+            self.show_tcp_disruption();
         }
         self.wanted.update(self.coordinator.armed());
     }
@@ -567,6 +571,15 @@ impl RealTime {
                 let why = error.to_string();
                 self.follow_ups.push_back(Event::StartFailed { node, incarnation, why });
             }
+        }
+    }
+
+    fn show_tcp_disruption(&mut self) {
+        let is_disrupted = self.coordinator.has_commands() && self.coordinator.disrupts_tcp();
+        if is_disrupted != std::mem::replace(&mut self.is_tcp_disrupted, is_disrupted)
+            && let Err(error) = self.launcher.mark_tcp_disrupted(is_disrupted)
+        {
+            self.fail(format!("cannot tell the test commands about a partition: {error}"));
         }
     }
 

@@ -47,9 +47,9 @@ pub struct Spec {
     pub init: Vec<Vec<String>>,
     /// The main process comes first.
     pub processes: Vec<Process>,
-    /// Whether each process is a subreaper, so that the daemons it starts remain its descendants.
+    /// Whether a fault on one process stays unconfirmed if a daemon may have escaped it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub has_subreapers: bool,
+    pub checks_daemons: bool,
     /// Whether the node runs under the tracer.
     pub is_traced: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -18,7 +18,7 @@ use rustix::process::{WaitOptions, wait};
 use serde::{Deserialize, Serialize};
 
 use super::{ExitCause, Process, Spec, cannot, command, spawn};
-use crate::host::guardian::{ExitStatus, descendants_of};
+use crate::host::guardian::{self, ExitStatus, descendants_of};
 
 /// An operation on one process and its descendants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,7 +64,7 @@ struct Slot<'a> {
 struct Supervisor<'a> {
     slots: Vec<Slot<'a>>,
     is_traced: bool,
-    has_subreapers: bool,
+    checks_daemons: bool,
     is_terminating: bool,
     /// The latest exit status of the main process.
     main_status: ExitStatus,
@@ -91,7 +91,7 @@ pub(super) fn supervise(spec: &Spec) -> Result<std::convert::Infallible, ExitCau
     let mut this = Supervisor {
         slots: slots.collect(),
         is_traced: spec.is_traced,
-        has_subreapers: spec.has_subreapers,
+        checks_daemons: spec.checks_daemons,
         is_terminating: false,
         main_status: ExitStatus::Code { code: 0 },
     };
@@ -135,7 +135,7 @@ impl Supervisor<'_> {
         }
         for (at, slot) in self.slots.iter_mut().enumerate() {
             if slot.is_wanted && slot.pid.is_none() && slot.victims.is_empty() {
-                let pid = start(slot.process, self.has_subreapers)?;
+                let pid = start(slot.process)?;
                 slot.pid = Some(pid);
                 if at == 0 {
                     report(&Report::MainStarted(pid.as_raw()));
@@ -173,7 +173,23 @@ impl Supervisor<'_> {
         Ok(())
     }
 
+    /// Whether an orphan has left the process groups of all slots. Nothing says whose it is.
+    fn has_daemon(&self) -> bool {
+        let own = getpid().as_raw();
+        let is_slot = |group| self.slots.iter().any(|it| it.pid == Some(Pid::from_raw(group)));
+        let is_victim = |process: &guardian::Process| {
+            let ids = [process.pid, -process.group].map(Pid::from_raw);
+            self.slots.iter().any(|slot| ids.iter().any(|id| slot.victims.contains(id)))
+        };
+
+        is_own_proc()
+            && descendants_of(own)
+                .iter()
+                .any(|it| it.parent == own && it.is_alive() && !is_slot(it.group) && !is_victim(it))
+    }
+
     fn execute(&mut self, request: Request) {
+        let may_miss = self.checks_daemons && request.id.is_some() && self.has_daemon();
         let named = |slot: &&mut Slot<'_>| slot.process.name == request.process;
         let Some(slot) = self.slots.iter_mut().find(named) else { return };
         let operation = request.operation;
@@ -181,7 +197,16 @@ impl Supervisor<'_> {
             slot.is_wanted = operation == Operation::Start;
         }
         let Some(pid) = slot.pid.filter(|_| slot.victims.is_empty()) else { return };
-        slot.unconfirmed.extend(request.id.map(|_| request));
+        if may_miss {
+            eprintln!(
+                "whitewater: the fault on {} does not count, because a daemon may have escaped it; \
+                 each of a node's processes must stay in the foreground",
+                request.process
+            );
+        } else {
+            slot.unconfirmed.extend(request.id.map(|_| request));
+        }
+
         match operation {
             Operation::Start => {}
             Operation::Kill => {
@@ -215,26 +240,18 @@ impl Slot<'_> {
     }
 }
 
-fn start(process: &Process, is_subreaper: bool) -> Result<Pid, ExitCause> {
+fn start(process: &Process) -> Result<Pid, ExitCause> {
     let mut command = command(&process.command);
     command.envs(&process.env).stdin(Stdio::null()).stdout(io::stderr()).process_group(0);
-    let prepare = move || {
-        if is_subreaper {
-            nix::sys::prctl::set_child_subreaper(true)?;
-        }
-        Ok(SigSet::empty().thread_set_mask()?)
-    };
-    // SAFETY: the closure only makes system calls, in the child of a single-threaded process.
-    unsafe { command.pre_exec(prepare) };
+    // SAFETY: the closure makes one system call, in the child of a single-threaded process.
+    unsafe { command.pre_exec(|| Ok(SigSet::empty().thread_set_mask()?)) };
     Ok(Pid::from_raw(spawn(&mut command)?.id().cast_signed()))
 }
 
 /// Signals a child's process group, and the descendants that have left the group. Returns the
 /// targets as kill(2) arguments, in which a negative pid is a process group.
 fn signal_family(child: Pid, signal: Signal) -> BTreeSet<Pid> {
-    // In some containers /proc shows the pids of an outer namespace.
-    let is_own_proc = std::fs::read_link("/proc/self")
-        .is_ok_and(|link| link.as_os_str() == &*getpid().to_string());
+    let is_own_proc = is_own_proc();
     let group = Pid::from_raw(-child.as_raw());
     let mut signalled = BTreeSet::from([group]);
     let _ = kill(group, signal);
@@ -251,6 +268,11 @@ fn signal_family(child: Pid, signal: Signal) -> BTreeSet<Pid> {
         }
     }
     signalled
+}
+
+/// In some containers /proc shows the pids of an outer namespace.
+fn is_own_proc() -> bool {
+    std::fs::read_link("/proc/self").is_ok_and(|link| link.as_os_str() == &*getpid().to_string())
 }
 
 fn report(report: &Report) {

@@ -1,14 +1,14 @@
 //! The holder: a helper process that creates a node's namespaces and opens proxy sockets in them.
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddrV4, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::os::fd::{AsFd as _, AsRawFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::process::ExitCode;
 
 use nix::errno::Errno;
 use nix::sys::socket::{
-    AddressFamily, SockFlag, SockType, SockaddrIn, bind, setsockopt, socket, sockopt,
+    AddressFamily, SetSockOpt, SockFlag, SockType, SockaddrIn, bind, setsockopt, socket, sockopt,
 };
 
 use super::request::{Kind, Request, encode_reply};
@@ -66,11 +66,7 @@ fn serve(mut harness: UnixStream, own: Ipv4Addr, others: &[Ipv4Addr]) -> ExitCod
 fn open(request: Request) -> io::Result<Option<OwnedFd>> {
     let address = request.address;
     match request.kind {
-        Kind::Listener => {
-            let listener = TcpListener::bind(address)?;
-            listener.set_nonblocking(true)?;
-            Ok(Some(listener.into()))
-        }
+        Kind::Listener => Ok(Some(tcp_socket(address, sockopt::ReuseAddr)?)),
         Kind::Udp => {
             let socket = UdpSocket::bind(address)?;
             socket.set_nonblocking(true)?;
@@ -79,17 +75,18 @@ fn open(request: Request) -> io::Result<Option<OwnedFd>> {
                 .or_else(|_| setsockopt(&socket, sockopt::RcvBuf, &UDP_BUFFER_BYTES))?;
             Ok(Some(socket.into()))
         }
-        Kind::Client => Ok(Some(client_socket(address)?)),
+        // Defer the port choice to connect, to avoid exhausting ephemeral ports.
+        Kind::Client => Ok(Some(tcp_socket(address, sockopt::IpBindAddressNoPort)?)),
         Kind::Blackhole => Ok(netns::add_blackhole().map(|()| None)?),
     }
 }
 
-/// A bound socket. The harness connects it, so that the holder never blocks.
-fn client_socket(address: SocketAddrV4) -> nix::Result<OwnedFd> {
+/// A socket that is bound with this option. The harness connects it or listens, so that the holder
+/// never blocks.
+fn tcp_socket(address: SocketAddrV4, option: impl SetSockOpt<Val = bool>) -> nix::Result<OwnedFd> {
     let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
-    let client_socket = socket(AddressFamily::Inet, SockType::Stream, flags, None)?;
-    // Defer the port choice to connect, to avoid exhausting ephemeral ports.
-    setsockopt(&client_socket, sockopt::IpBindAddressNoPort, &true)?;
-    bind(client_socket.as_raw_fd(), &SockaddrIn::from(address))?;
-    Ok(client_socket)
+    let socket = socket(AddressFamily::Inet, SockType::Stream, flags, None)?;
+    setsockopt(&socket, option, &true)?;
+    bind(socket.as_raw_fd(), &SockaddrIn::from(address))?;
+    Ok(socket)
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use protocol::NodeId;
 use tokio::io::{AsyncWriteExt as _, Interest};
-use tokio::net::{TcpListener, TcpSocket, TcpStream, UdpSocket, UnixStream};
+use tokio::net::{TcpSocket, TcpStream, UdpSocket, UnixStream};
 use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 
@@ -305,13 +305,13 @@ impl NetNamespace {
         }
     }
 
-    /// Listens on a peer's address in the proxy namespace.
+    /// Binds a TCP socket to a peer's address in the proxy namespace, for listen(2).
     ///
     /// # Errors
     /// The holder reports an error or has exited.
-    pub async fn listen(&self, address: SocketAddrV4) -> io::Result<TcpListener> {
-        let listener = self.open(Request { kind: Kind::Listener, address }).await?;
-        TcpListener::from_std(listener.into())
+    pub async fn bind_listener(&self, address: SocketAddrV4) -> io::Result<TcpSocket> {
+        let socket = self.open(Request { kind: Kind::Listener, address }).await?;
+        Ok(TcpSocket::from_std_stream(socket.into()))
     }
 
     /// Binds a UDP socket to a peer's address in the proxy namespace.

@@ -10,7 +10,7 @@ pub(super) const REPLY_BYTES: usize = 96;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// A TCP listener.
+    /// A bound TCP socket that does not listen yet.
     Listener = 1,
     /// A bound, unconnected TCP socket.
     Client = 2,

@@ -21,6 +21,9 @@ const TCPF_ALL: u32 = 0xfff;
 /// Values of `idiag_timer`.
 const RETRANSMIT_TIMER: u8 = 1;
 const ZERO_WINDOW_PROBE_TIMER: u8 = 4;
+/// The bounds of Linux's retransmission timeout.
+const RTO_MIN: Duration = Duration::from_millis(200);
+const RTO_MAX: Duration = Duration::from_secs(120);
 /// From linux/sock_diag.h.
 const SOCK_DIAG_BY_FAMILY: u16 = 20;
 /// Bytes of `struct inet_diag_req_v2`.
@@ -37,12 +40,13 @@ struct Socket {
     local: SocketAddr,
     remote: IpAddr,
     timer: u8,
+    retransmits: u8,
     expires: Duration,
 }
 
 impl Socket {
     fn parse(message: &[u8]) -> Option<Socket> {
-        let &[family, _state, timer, _retransmits, high, low] = message.first_chunk()?;
+        let &[family, _state, timer, retransmits, high, low] = message.first_chunk()?;
         let ip = |at: usize| {
             let bytes = message.get(at..)?;
             Some(match i32::from(family) {
@@ -54,7 +58,14 @@ impl Socket {
         let local = SocketAddr::new(ip(8)?, u16::from_be_bytes([high, low]));
         let expires_ms = u32::from_ne_bytes(*message.get(52..)?.first_chunk()?);
         let expires = Duration::from_millis(expires_ms.into());
-        Some(Socket { local, remote: ip(24)?, timer, expires })
+        Some(Socket { local, remote: ip(24)?, timer, retransmits, expires })
+    }
+
+    /// The time until its timer has certainly fired. The kernel's timer wheel may be late by an
+    /// eighth of the whole timeout, which has doubled with each retransmission.
+    fn latest_expiry(&self) -> Duration {
+        let timeout = RTO_MIN.saturating_mul(1 << self.retransmits.min(10)).min(RTO_MAX);
+        self.expires + timeout.max(self.expires) / 8
     }
 }
 
@@ -99,7 +110,7 @@ impl SockDiag {
         let mut sockets = self.dump(libc::IPPROTO_TCP, states)?;
         sockets.retain(|it| matches!(it.timer, RETRANSMIT_TIMER | ZERO_WINDOW_PROBE_TIMER));
         sockets.retain(|it| is_chosen(it.local.ip()) || is_chosen(it.remote));
-        Ok(sockets.iter().map(|it| it.expires).max().unwrap_or_default())
+        Ok(sockets.iter().map(Socket::latest_expiry).max().unwrap_or_default())
     }
 
     fn dump(&self, protocol: i32, states: u32) -> io::Result<Vec<Socket>> {
