@@ -226,7 +226,8 @@ fn a_process_fault_that_may_miss_a_daemon_has_no_evidence() {
     if !allows_with(&scene, "traced-programs", None) {
         return;
     }
-    let side = r#"processes.side.command = ["sh", "-c", "(setsid sleep 999 &); exec sleep 999"]"#;
+    let side =
+        r#"processes.side.command = ["sh", "-c", "(setsid -fw sleep 999 &); exec sleep 999"]"#;
     let system = raft(&scene, side);
     let scenario = scene.file(
         "scenario.toml",
@@ -234,7 +235,7 @@ fn a_process_fault_that_may_miss_a_daemon_has_no_evidence() {
         fault = [{ kind = "process-kill", targets = ["n1"], at = "1s", params = { process = "side" } }]"#,
     );
 
-    let flags = "--nodes 1 --time-limit 2s --rate 20 --min-ok 1 --out out";
+    let flags = "--nodes 1 --no-trace --time-limit 2s --rate 20 --min-ok 1 --out out";
     scene.whitewater(&format!("run {scenario} --system {system} {flags}")).expect(UNKNOWN);
     let log = std::fs::read_to_string(scene.only_run("out").join("nodes/n1/log")).unwrap();
     assert!(log.contains("a daemon may have escaped"), "{log}");

@@ -88,7 +88,7 @@ fn a_healed_partition_excuses_silence_until_the_measured_backoff_ends() {
     faults.counted(FAULT, &met, 10 * MS, &mut Vec::new());
     let mut out = Vec::new();
     faults.advance(10 * MS, &mut nodes, &mut out);
-    assert!(out.contains(&Action::MeasureBackoff), "{out:?}");
+    assert!(out.iter().any(|it| matches!(it, Action::MeasureBackoff)), "{out:?}");
 
     advance(&mut faults, &mut nodes, 900 * MS);
     assert!(!faults.is_healed(), "the measurement is pending");

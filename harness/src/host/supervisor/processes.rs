@@ -18,7 +18,7 @@ use rustix::process::{WaitOptions, wait};
 use serde::{Deserialize, Serialize};
 
 use super::{ExitCause, Process, Spec, cannot, command, spawn};
-use crate::host::guardian::{self, ExitStatus, descendants_of};
+use crate::host::guardian::{ExitStatus, descendants_of};
 
 /// An operation on one process and its descendants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -173,19 +173,30 @@ impl Supervisor<'_> {
         Ok(())
     }
 
-    /// Whether an orphan has left the process groups of all slots. Nothing says whose it is.
+    /// Whether a process is beyond the reach of every slot's signals, which cover its descendants
+    /// and its process group. Nothing says whose it is.
     fn has_daemon(&self) -> bool {
-        let own = getpid().as_raw();
-        let is_slot = |group| self.slots.iter().any(|it| it.pid == Some(Pid::from_raw(group)));
-        let is_victim = |process: &guardian::Process| {
-            let ids = [process.pid, -process.group].map(Pid::from_raw);
-            self.slots.iter().any(|slot| ids.iter().any(|id| slot.victims.contains(id)))
-        };
+        if !is_own_proc() {
+            return false;
+        }
+        let slots = BTreeSet::from_iter(self.slots.iter().filter_map(|it| it.pid).map(Pid::as_raw));
+        let victims = BTreeSet::from_iter(self.slots.iter().flat_map(|it| &it.victims));
 
-        is_own_proc()
-            && descendants_of(own)
+        // Parents are listed before their children.
+        let mut in_trees = slots.clone();
+        for process in descendants_of(getpid().as_raw()) {
+            if in_trees.contains(&process.parent) {
+                in_trees.insert(process.pid);
+            }
+            let is_reached = in_trees.contains(&process.pid) || slots.contains(&process.group);
+            let is_victim = [process.pid, -process.group]
                 .iter()
-                .any(|it| it.parent == own && it.is_alive() && !is_slot(it.group) && !is_victim(it))
+                .any(|id| victims.contains(&Pid::from_raw(*id)));
+            if process.is_alive() && !is_reached && !is_victim {
+                return true;
+            }
+        }
+        false
     }
 
     fn execute(&mut self, request: Request) {
@@ -212,7 +223,12 @@ impl Supervisor<'_> {
             Operation::Kill => {
                 // Stop all processes first, so that none can fork or react to another's death.
                 slot.victims = signal_family(pid, Signal::SIGSTOP);
-                for victim in &slot.victims {
+                let mut victims = Vec::from_iter(&slot.victims);
+                if self.checks_daemons {
+                    // A parent's death would wake its children's process group with SIGHUP.
+                    victims.reverse();
+                }
+                for victim in victims {
                     let _ = kill(*victim, Signal::SIGKILL);
                 }
             }
