@@ -165,10 +165,11 @@ impl ProxyListener {
         let Proxy { shared, forward, reverse, .. } = &*self.proxy;
         let table = table.borrow_and_update();
         let is_blocked = [forward, reverse].iter().any(|it| table.dropped_by[it.index].is_some());
+        let can_drop = || shared.firewall.is_supported() && shared.firewall.failure().is_none();
 
         if self.ports.borrow_and_update().contains(&self.address.port()) {
             Need::Accept
-        } else if is_blocked && shared.firewall.is_supported() {
+        } else if is_blocked && can_drop() {
             Need::DropSyns
         } else {
             Need::None
