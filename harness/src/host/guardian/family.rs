@@ -56,8 +56,8 @@ fn kill_all(scan: impl Fn() -> Vec<Process>) -> Vec<Process> {
     // Stop all processes first, so that none can fork or react to another's death.
     let mut victims = stop_all(scan);
 
-    // Children go first. A parent's death can orphan their process group, which the kernel would
-    // then wake with SIGHUP and SIGCONT.
+    // Kill children before their parents. Otherwise the kernel sends SIGHUP and SIGCONT to each
+    // newly orphaned process group that has stopped members; see _exit(2).
     victims.reverse();
     victims.retain(|process| process.signal(Signal::KILL).unwrap_or(false));
     victims

@@ -45,7 +45,7 @@ pub fn receive(
     Ok(received.bytes)
 }
 
-/// Closes every descriptor of this process that is not listed, whoever owns it.
+/// Closes all file descriptors except `kept`, like close_range(2). That includes those of `OwnedFd`s.
 pub(super) fn close_all_except(kept: &[RawFd]) -> io::Result<()> {
     let open: Vec<RawFd> = std::fs::read_dir("/proc/self/fd")?
         .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())

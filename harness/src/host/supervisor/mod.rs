@@ -47,7 +47,8 @@ pub struct Spec {
     pub init: Vec<Vec<String>>,
     /// The main process comes first.
     pub processes: Vec<Process>,
-    /// Whether a fault on one process stays unconfirmed if a daemon may have escaped it.
+    /// Whether a fault on one process stays unconfirmed if a daemon may have escaped it, and a kill
+    /// reaches children before their parents.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub checks_daemons: bool,
     /// Whether the node runs under the tracer.
