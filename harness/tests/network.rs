@@ -258,14 +258,16 @@ async fn a_connect_waits_for_both_directions() {
     for blocked in [("n1", "n2"), ("n2", "n1")] {
         let fixture = fixture(Framing::Opaque, false).await;
         fixture.publish(&[(blocked.0, blocked.1, F1, Effect::Block)]);
-        let mut dial = std::pin::pin!(fixture.connected());
+        let mut dial = std::pin::pin!(fixture.dial());
         tokio::select! {
+            biased;
             _ = &mut dial => panic!("connected through a block"),
             _ = fixture.until("a dropped SYN", |counters| counters.dials_held > 0) => {}
         }
 
         fixture.publish(&[]);
-        let (mut near, mut far) = dial.await;
+        let mut near = with_timeout("the retransmitted SYN", dial).await;
+        let (mut far, _) = with_timeout("the dial", fixture.n2_peers.accept()).await.unwrap();
         send(&mut near, "hello").await;
         expect(&mut far, "hello").await;
     }
