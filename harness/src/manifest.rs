@@ -7,6 +7,7 @@ mod breach;
 mod hangs;
 mod host;
 mod quirks;
+mod quorum;
 mod rejections;
 mod service;
 mod start;
@@ -23,9 +24,10 @@ use serde_json::{Map, Value as Json};
 use workloads::Keys;
 
 pub use breach::BreachKind;
-pub use hangs::{Silence, Silences, Stack};
+pub use hangs::{Silence, Silences, Stack, UnfinishedStep};
 pub use host::{Entry, Host, Interface, Listing};
 pub use quirks::Quirks;
+pub use quorum::Quorum;
 pub use rejections::REJECTIONS;
 pub use service::{
     Absences, BlindSpot, LivenessFailure, NodeAnswers, Outcomes, Periods, Response, Responses,
@@ -252,6 +254,11 @@ pub struct Internal {
     /// At the end of a traced run that seemed stuck. A node's likeliest cause comes first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stacks: Vec<Stack>,
+    /// Absent in old runs; see [`Quirks`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quorum: Option<Quorum>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unfinished_step: Option<UnfinishedStep>,
     /// `model.needs_majority`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_majority: bool,
@@ -539,6 +546,9 @@ pub struct Part {
     /// The value of `promises.reads`, if it allows stale reads and no check enforces its limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unchecked_reads: Option<String>,
+    /// Whether neither the isolation level nor `durability` would notice a lost write.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_lose_writes: bool,
 }
 
 /// The final reads of transactions at each node.

@@ -70,8 +70,12 @@ type envelope struct {
 	Body json.RawMessage `json:"body"`
 }
 
-// Serve answers the requests on standard input concurrently, each within `timeout`, and returns at EOF.
+// Serve answers the requests on standard input concurrently, and returns at EOF. Each gets `timeout`, or the
+// run's operation timeout if that is longer.
 func Serve(timeout time.Duration, handlers map[string]Handler) {
+	if least, err := time.ParseDuration(os.Getenv("WHITEWATER_OP_TIMEOUT_MS") + "ms"); err == nil && least > timeout {
+		timeout = least
+	}
 	var writing sync.Mutex
 	input, output := json.NewDecoder(polled(syscall.Stdin)), json.NewEncoder(polled(syscall.Stdout))
 	// Waking other threads would cost more than the requests do, above all under the tracer.

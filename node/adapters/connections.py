@@ -9,8 +9,10 @@ import struct
 import time
 import typing
 
+from clients import OP_TIMEOUT_S
+
 CONNECT_TIMEOUT_S = 2
-REPLY_TIMEOUT_S = 8
+REPLY_TIMEOUT_S = max(8, OP_TIMEOUT_S)
 # Clients retry every few milliseconds, and a server that is starting may fork for each connection that it rejects.
 RECONNECT_PAUSE_S = 0.1
 

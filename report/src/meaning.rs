@@ -154,7 +154,7 @@ const MEANINGS: &[Meaning] = &[
         name: "liveness",
         question: "whether the cluster recovers after faults are healed",
         expected: "the cluster recovers soon after the last fault is healed",
-        violated: "No recovery: all faults were healed and all nodes were up, but the cluster \
+        violated: "No recovery: all faults were healed, but the cluster \
                    made no progress.",
         remedy: Remedy::QuietMachine,
     },

@@ -29,6 +29,8 @@ pub struct Task {
     pub id: u64,
     pub is_goroutine: bool,
     pub obstacle: Obstacle,
+    /// The address of the lock for which it waits.
+    pub lock: Option<u64>,
     /// The innermost first. Empty for stripped, interpreted or generated code.
     pub frames: Vec<Frame>,
 }

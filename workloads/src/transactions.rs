@@ -36,7 +36,9 @@ pub(crate) struct Transactions {
     last: Option<Vec<Vec<u64>>>,
     /// Acknowledged values by key name, because a script may use any key.
     acknowledged: HashMap<Json, Vec<Json>>,
-    /// Those keys, in the order of their first acknowledgement.
+    /// What reads have returned, by key name; `None` unless the final reads must confirm that.
+    observed: Option<HashMap<Json, HashSet<Json>>>,
+    /// The keys of both, in the order in which they were added.
     written_keys: Vec<Json>,
     /// The keys and values of indeterminate writes to registers.
     indeterminate: HashSet<(Json, Json)>,
@@ -60,6 +62,7 @@ impl Transactions {
             names,
             last: None,
             acknowledged: HashMap::new(),
+            observed: None,
             written_keys: Vec::new(),
             indeterminate: HashSet::new(),
             convergence: None,
@@ -121,28 +124,52 @@ impl Transactions {
         self.write == "append"
     }
 
-    /// Records the writes that the final reads must reflect.
+    fn is_written(&self, key: &Json) -> bool {
+        self.acknowledged.contains_key(key) || self.observed.iter().any(|it| it.contains_key(key))
+    }
+
+    /// Records what the final reads must reflect of a committed transaction.
     fn acknowledged(&mut self, steps: &Json) {
         for step in named(steps, self.write) {
-            let values = self.acknowledged.entry(step[1].clone()).or_default();
-            self.written_keys.extend(values.is_empty().then(|| step[1].clone()));
-            values.push(step[2].clone());
+            self.written_keys.extend((!self.is_written(&step[1])).then(|| step[1].clone()));
+            self.acknowledged.entry(step[1].clone()).or_default().push(step[2].clone());
+        }
+
+        for read in named(steps, "r") {
+            let (key, is_new) = (&read[1], !self.is_written(&read[1]));
+            let values = match &read[2] {
+                Json::Null => &[],
+                Json::Array(elements) => &elements[..],
+                value => std::slice::from_ref(value),
+            };
+            if let Some(observed) = self.observed.as_mut().filter(|_| !values.is_empty()) {
+                self.written_keys.extend(is_new.then(|| key.clone()));
+                observed.entry(key.clone()).or_default().extend(values.iter().cloned());
+            }
         }
     }
 
-    /// Whether a read lacks an acknowledged append, or finds a written register in its initial state.
+    /// Whether a read lacks an append that took effect, or finds a written register in its initial
+    /// state.
     fn lacks_a_write(&self, read: &Json) -> bool {
         let (key, result) = (&read[1], &read[2]);
-        let Some(values) = self.acknowledged.get(key) else { return false };
+        let acknowledged = self.acknowledged.get(key);
         if self.appends() {
             let shown: HashSet<&Json> = result.as_array().into_iter().flatten().collect();
-            return values.iter().any(|it| !shown.contains(it));
+            let observed = self.observed.iter().filter_map(|it| it.get(key)).flatten();
+            return acknowledged
+                .into_iter()
+                .flatten()
+                .chain(observed)
+                .any(|it| !shown.contains(it));
         }
+
+        let Some(values) = acknowledged else { return self.is_written(key) && result.is_null() };
         !values.contains(result) && !self.indeterminate.contains(&(key.clone(), result.clone()))
     }
 
     fn has_all_writes(&self, outcome: &Outcome) -> bool {
-        let Outcome::Ok(steps) = outcome else { return self.acknowledged.is_empty() };
+        let Outcome::Ok(steps) = outcome else { return self.written_keys.is_empty() };
         !named(steps, "r").any(|it| self.lacks_a_write(it))
     }
 }
@@ -240,6 +267,10 @@ impl Generator for Transactions {
         self.convergence.iter_mut().for_each(|it| it.reads.is_expired = true);
     }
 
+    fn confirm_reads(&mut self) {
+        self.observed = Some(HashMap::new());
+    }
+
     fn probe(&self) -> AnyRequest {
         request(&reads([self.names.spare()].into_iter()).value)
     }
@@ -260,5 +291,28 @@ impl Generator for Transactions {
 
     fn look(&self, operation: &Operation) -> Option<Operation> {
         Some(reads(touched(&operation.value).into_iter()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalogue::{Common, named};
+    use crate::{Keys, Settings};
+
+    #[test]
+    fn a_final_read_must_show_an_unacknowledged_append_once_it_was_read() {
+        let settings =
+            &Settings { seed: 1, clients: 1, keys: 1, ops_per_key: 9, unknowns_per_key: 9 };
+        let nodes = &["n1".into(), "n2".into()];
+        let common = Common { settings, keys: Keys::Text, nodes, has_stale_reads: true };
+        let mut generator = common.begin(&[named("list-append")], 0).unwrap();
+        generator.confirm_reads();
+        let shows = |list: Json| Outcome::Ok(json!([["r", "x", list]]));
+        assert!(!generator.is_unconfirmed(&shows(json!([]))));
+
+        generator.completed(0, &reads([json!("x")].into_iter()), &shows(json!([7])));
+        assert!(generator.is_unconfirmed(&shows(json!([]))));
+        assert!(!generator.is_unconfirmed(&shows(json!([7]))));
     }
 }

@@ -38,6 +38,8 @@ pub(crate) struct WriteVerify {
     /// The value of the contended key at each node.
     contended: BTreeMap<String, Json>,
     rounds: u32,
+    /// The keys that all nodes were asked for again; `None` if that is never done.
+    reread: Option<BTreeSet<u64>>,
     /// Whether the last completed read lacks a write, or contradicts another node.
     is_unconfirmed: bool,
 }
@@ -53,6 +55,7 @@ impl WriteVerify {
             is_last: false,
             contended: BTreeMap::new(),
             rounds: 0,
+            reread: None,
             is_unconfirmed: false,
         })
     }
@@ -86,6 +89,12 @@ impl WriteVerify {
             Some(Some(expected)) => value != expected,
             _ => value.is_null(),
         };
+
+        // A node that had the key may have lost it since, which is a loss and no divergence.
+        let is_missing = self.is_unconfirmed && self.finals.is_expired && key != CONTENDED;
+        if is_missing && self.reread.as_mut().is_some_and(|it| it.insert(key)) {
+            self.finals.read_everywhere(&[key]);
+        }
     }
 }
 
@@ -161,6 +170,10 @@ impl Generator for WriteVerify {
         self.finals.is_expired = true;
     }
 
+    fn confirm_reads(&mut self) {
+        self.reread = Some(BTreeSet::new());
+    }
+
     fn probe(&self) -> AnyRequest {
         self.request(0, &self.read(CONTENDED, None))
     }
@@ -201,5 +214,32 @@ impl Generator for WriteVerify {
 
     fn look(&self, operation: &Operation) -> Option<Operation> {
         Some(Operation { f: "read", key: operation.key.clone(), value: Json::Null })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::catalogue::{Common, named};
+    use crate::{Keys, Settings};
+
+    #[test]
+    fn a_node_that_had_a_key_is_read_again_if_another_lacks_it_in_the_end() {
+        let settings =
+            &Settings { seed: 1, clients: 1, keys: 1, ops_per_key: 9, unknowns_per_key: 9 };
+        let nodes = &["n1".into(), "n2".into()];
+        let common = Common { settings, keys: Keys::Text, nodes, has_stale_reads: true };
+        let mut generator = common.begin(&[named(NAME)], 0).unwrap();
+        generator.confirm_reads();
+        let write = Operation { f: "write", key: Some("w7".into()), value: 7.into() };
+        generator.completed(0, &write, &Outcome::Ok(7.into()));
+
+        generator.expire();
+        let mut reads_at_n1 = 0;
+        while let Some(read) = generator.last(0) {
+            reads_at_n1 += u32::from(read.value == "n1");
+            generator.completed(0, &read, &Outcome::Ok(json!((read.value == "n1").then_some(7))));
+        }
+        assert_eq!(reads_at_n1, 2);
     }
 }

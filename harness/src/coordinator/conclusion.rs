@@ -14,7 +14,15 @@ impl Coordinator {
             self.is_under_faults() && self.roll_call.as_ref().is_some_and(|it| it.can_ask());
         let doubtful = silence.doubtful().filter(|_| can_ask);
 
-        self.roll_call.iter_mut().for_each(|it| it.advance(now, doubtful, out));
+        // Before a restart, every node must show that it does not hang.
+        let due_at = self.faults.restart_due_at;
+        let unheard = silence.unheard(due_at.unwrap_or(now));
+        let unheard = unheard.filter(|_| can_ask && !self.quirks.unasked_restarts);
+        self.faults.has_unheard_node = unheard.is_some();
+
+        if let Some(roll_call) = &mut self.roll_call {
+            roll_call.advance(now, doubtful, due_at.and(unheard), out);
+        }
         silence.suspect(now).or(doubtful).cloned()
     }
 
@@ -39,6 +47,13 @@ impl Coordinator {
         }
     }
 
+    /// Whether crashed nodes, which nothing restarts after the last heal, make progress impossible.
+    pub(super) fn is_quorum_lost(&self) -> bool {
+        let down = self.nodes.down();
+        let has_crash = down.iter().any(|it| self.exits.crashed.contains(*it));
+        has_crash && self.recovery.quorum.as_ref().is_some_and(|it| it.is_lost(&down))
+    }
+
     pub(super) fn needs_stacks(&self) -> bool {
         let Some(silence) = self.silence.as_ref().filter(|_| self.is_deterministic) else {
             return false;
@@ -52,6 +67,7 @@ impl Coordinator {
         let silences = Silences {
             all: silence.silences(),
             timeouts: silence.timeouts.clone(),
+            refusing: silence.refusing(),
             probes,
             late_probes,
         };

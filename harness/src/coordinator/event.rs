@@ -454,8 +454,9 @@ pub struct Recovery {
     pub unmet: Vec<String>,
     /// The kind of each item of `unmet`.
     pub failures: Vec<LivenessFailure>,
-    /// The nodes that have not caught up, if `unmet` is about them alone.
+    /// The nodes that the last items of `unmet` are about.
     pub lagging: Vec<NodeId>,
+    pub down: Vec<NodeId>,
     /// Probes of the host during the wait.
     pub probes: u64,
     /// Probes that were late by more than a quarter of the shortest election timeout.

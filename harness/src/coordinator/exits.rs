@@ -1,6 +1,6 @@
 //! Decides what the exit of a node means: a fault's effect, a restart, a start error or a finding.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::NodeId;
 use results::fault_log::FaultEvidence;
@@ -30,11 +30,17 @@ pub struct ExitRule {
 pub(super) struct Exits {
     pub plan: ExitPlan,
     transient: Transient,
+    /// The nodes that have had an unexpected exit.
+    pub crashed: BTreeSet<NodeId>,
 }
 
 impl Exits {
     pub fn new(plan: ExitPlan) -> Exits {
-        Exits { transient: Transient::new(plan.transient_errors.clone()), plan }
+        Exits {
+            transient: Transient::new(plan.transient_errors.clone()),
+            crashed: BTreeSet::new(),
+            plan,
+        }
     }
 }
 
@@ -268,6 +274,7 @@ impl Coordinator {
         }
 
         self.support = None;
+        self.exits.crashed.insert(node.clone());
         out.push(Action::Note(Note::UnexpectedExit {
             node,
             incarnation,

@@ -59,6 +59,9 @@ pub struct Faults {
     pub rejoining: majority::Rejoining,
     /// A node that is silent for no known reason, and whether a fault waits for its answer.
     pub silent: Option<NodeId>,
+    /// Whether a node has not answered anything lately, and since when a restart has waited for that.
+    pub has_unheard_node: bool,
+    pub restart_due_at: Option<Nanos>,
     awaits_answer: bool,
     choices: Stream,
     /// Selects the faults that trigger a rush of the clients.
@@ -168,6 +171,8 @@ impl Faults {
             rushes: Stream::new(seed, RUSHES),
             triggers_rush: false,
             silent: None,
+            has_unheard_node: false,
+            restart_due_at: None,
             awaits_answer: false,
             rejoining: Default::default(),
             queue,
@@ -306,6 +311,7 @@ impl Faults {
                 || awaits_node
                 || self.awaits_answer
                 || self.must_wait(&pending, now, nodes)
+                || self.awaits_roll_call(&pending, now)
             {
                 true => self.postpone(pending, now),
                 false => self.inject(pending, now, nodes, out),

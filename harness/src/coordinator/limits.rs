@@ -109,3 +109,6 @@ pub const OVERDUE_MAX: usize = 4_096;
 
 /// The first message id of local reads. The operator may share their client, and uses lower ids.
 pub const FIRST_LOCAL_READ_ID: u64 = 1 << 32;
+
+/// The time for final reads once crashes have left no quorum. Some systems still serve reads.
+pub const READS_WITHOUT_QUORUM: Duration = Duration::from_secs(1);

@@ -281,6 +281,12 @@ impl Nodes {
         }
     }
 
+    /// The nodes that have no process or have failed, except jobs that have done their work.
+    pub fn down(&self) -> Vec<&NodeId> {
+        let is_down = |it: &&Node| it.process == Process::None || self.has_failed(&it.id);
+        self.iter().filter(|it| !it.has_completed).filter(is_down).map(|it| &it.id).collect()
+    }
+
     /// Keeps a node down for the rest of the run.
     pub fn stay_down(&mut self, id: &NodeId) {
         if let Some(node) = self.get_mut(id) {

@@ -12,7 +12,7 @@ use super::client::TargetedOp;
 use super::director::Director;
 use super::event::{Action, Ending, Nanos, Note, Report, nanos};
 use super::limits;
-use super::nodes::Process;
+use super::nodes::{Node, Process};
 use super::recovery::RecoveryWait;
 use super::replicas::Replicas;
 use super::rounds::{Context, Goal, Rounds};
@@ -175,6 +175,7 @@ impl Coordinator {
     fn advance_rounds(&mut self, now: Nanos, out: &mut Vec<Action>) {
         let silence = self.silence.as_ref().filter(|_| matches!(self.phase, Phase::Comparing));
         let patience = silence.and_then(|it| it.patience(now));
+        let is_quorum_lost = silence.is_some() && self.is_quorum_lost();
         let Coordinator { rounds: Some(rounds), faults, nodes, clients, workload, .. } = self
         else {
             return;
@@ -188,6 +189,7 @@ impl Coordinator {
             is_healed,
             epoch,
             patience,
+            is_quorum_lost,
             nodes,
             clients,
             workload,
@@ -246,6 +248,9 @@ impl Coordinator {
                 self.clients.limit_writes(now);
 
                 self.faults.advance(now, &mut self.nodes, out);
+                if self.faults.restart_due_at == Some(now) {
+                    self.call_roll(now, out);
+                }
                 self.clients.need_load(self.faults.awaits_effect());
                 if self.faults.take_rush() {
                     self.clients.rush();
@@ -453,7 +458,7 @@ impl Coordinator {
         out: &mut Vec<Action>,
     ) -> Option<Phase> {
         let is_restored = self.faults.operator.actions.is_idle()
-            && self.are_rounds_done()
+            && (self.are_rounds_done() || self.is_quorum_lost())
             && self.nodes.unsettled().is_empty();
         (is_restored || now >= until).then(|| {
             out.extend(self.faults.operator.actions.close().map(Note::Actions).map(Action::Note));
@@ -490,7 +495,8 @@ impl Coordinator {
     fn await_progress(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
         let (members, is_down, awaits_service) = match &self.commands {
             Some(commands) => {
-                let unready = self.unready_node().map(|why| (UnresponsiveNode, why));
+                let unready =
+                    self.unready_nodes().into_iter().next().map(|(_, why)| (UnresponsiveNode, why));
                 let is_down = commands.service.is_down() || unready.is_some();
                 (unready, is_down, commands.await_service(now))
             }
@@ -506,19 +512,29 @@ impl Coordinator {
         let awaits_service =
             absences.are_awaited() || awaits_service && !self.quirks.short_recovery;
 
+        let is_lost = self.is_quorum_lost();
         let Phase::Recovering(wait) = &mut self.phase else { return None };
-        if self.recovery.may_extend {
+        if self.recovery.may_extend && !is_lost {
             wait.extend_if(now, is_down);
         }
         let answers = self.clients.answers();
-        if !wait.is_over(now, &self.nodes, members.clone(), answers, awaits_service) {
+        if !is_lost && !wait.is_over(now, &self.nodes, members.clone(), answers, awaits_service) {
             return None;
         }
 
         self.commands.iter_mut().for_each(|it| it.finish(now));
-        let recovery = wait.end(now, &self.nodes, members, answers);
-        self.seems_stuck |= recovery.waited >= recovery.limit;
-        self.silence.iter_mut().for_each(|it| it.is_stuck = !recovery.unmet.is_empty());
+        let mut recovery = wait.end(now, &self.nodes, members, answers);
+        if self.commands.is_some()
+            && recovery.failures == [UnresponsiveNode]
+            && recovery.lagging.is_empty()
+        {
+            (recovery.lagging, recovery.unmet) = self.unready_nodes().into_iter().unzip();
+            recovery.failures = vec![UnresponsiveNode; recovery.unmet.len()];
+        }
+
+        // The surviving nodes must still answer what needs no peer.
+        self.seems_stuck |= is_lost || recovery.waited >= recovery.limit;
+        self.silence.iter_mut().for_each(|it| it.is_stuck = !is_lost && !recovery.unmet.is_empty());
         out.push(Action::Note(Note::Recovery(recovery)));
         self.clients.drain(now, limits::FINAL_READS);
         Some(Phase::Draining)
@@ -527,7 +543,8 @@ impl Coordinator {
     /// Final reads expose a lost write even if no client has read its key since.
     fn begin_final_reads(&mut self, now: Nanos) -> Phase {
         self.clients.exclude(|node| self.nodes.has_failed(node));
-        let confirm_until = self.recovery.durable_within.map(|it| now.saturating_add(nanos(it)));
+        let within = self.recovery.durable_within.filter(|_| !self.is_quorum_lost());
+        let confirm_until = within.map(|it| now.saturating_add(nanos(it)));
         self.clients.finish(now, &self.workload, confirm_until);
 
         let until = confirm_until.unwrap_or(now).saturating_add(nanos(limits::FINAL_READS));
@@ -535,7 +552,12 @@ impl Coordinator {
     }
 
     fn await_final_reads(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
-        let ok = self.totals().ok;
+        let (ok, is_lost) = (self.totals().ok, self.is_quorum_lost());
+        if let Phase::FinalReads { until, .. } = &mut self.phase
+            && is_lost
+        {
+            *until = now.saturating_add(nanos(limits::READS_WITHOUT_QUORUM)).min(*until);
+        }
         if let Phase::FinalReads { until, reserve, ok: before } = &mut self.phase
             && now >= *until
         {
@@ -559,6 +581,13 @@ impl Coordinator {
 
         self.clients.is_idle().then(|| match &mut self.replicas {
             Some(replicas) => {
+                if !self.quirks.waits_without_quorum {
+                    let down = self.nodes.down();
+                    replicas
+                        .exclude(|node| down.contains(&node) && self.exits.crashed.contains(node));
+                    replicas.goes_on_without_node = true;
+                    replicas.has_quorum = !is_lost;
+                }
                 let hung = Vec::from_iter(
                     self.nodes
                         .ids
@@ -622,12 +651,16 @@ impl Coordinator {
         })
     }
 
-    /// A running node that has not passed its health check since its start.
-    fn unready_node(&self) -> Option<String> {
-        let mut running =
+    /// The running nodes that have not passed their health check since their start.
+    fn unready_nodes(&self) -> Vec<(NodeId, String)> {
+        let running =
             self.nodes.correct().filter(|it| it.process != Process::None && !it.is_damaged());
-        let node = running.find(|it| it.report == Report::Silent)?;
-        Some(format!("{} does not answer its health check: it {}", node.id, node.problem))
+        let why =
+            |it: &Node| format!("{} does not answer its health check: it {}", it.id, it.problem);
+        running
+            .filter(|it| it.report == Report::Silent)
+            .map(|it| (it.id.clone(), why(it)))
+            .collect()
     }
 
     fn finish(&self, ending: Ending, out: &mut Vec<Action>) -> Phase {

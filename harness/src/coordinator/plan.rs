@@ -16,7 +16,7 @@ use workloads::generator::Generators;
 
 use super::event::Nanos;
 use super::limits;
-use crate::manifest::Quirks;
+use crate::manifest::{Quirks, Quorum};
 use crate::nemesis::availability::Terms;
 use crate::nemesis::heuristics::Heuristics;
 use crate::nemesis::moments::Moment;
@@ -200,6 +200,8 @@ pub struct SqlPlan {
 pub struct RecoveryPlan {
     /// How long the healed cluster may take to make progress.
     pub limit: Duration,
+    /// The run stops waiting once crashes have taken it away.
+    pub quorum: Option<Quorum>,
     /// Whether a system that may only be slow gets more time.
     pub may_extend: bool,
     /// Whether the limit also applies to a replica that is unavailable in the final comparison.

@@ -73,6 +73,10 @@ pub struct Replicas {
     unavailable_since: Option<Nanos>,
     unserved: Vec<Unserved>,
     pub patience: Option<Patience>,
+    /// Whether the other nodes are still compared after one has failed. An old run stops there.
+    pub goes_on_without_node: bool,
+    /// Without one, no replica is expected to return or to converge.
+    pub has_quorum: bool,
     began: Nanos,
     /// Why a key was left undecided.
     unconverged: Option<String>,
@@ -105,6 +109,8 @@ impl Replicas {
             unavailable_since: None,
             unserved: Vec::new(),
             patience: None,
+            goes_on_without_node: false,
+            has_quorum: true,
             began: 0,
             unconverged: None,
             previous: BTreeMap::new(),
@@ -144,7 +150,16 @@ impl Replicas {
         self.queue.extend(std::mem::take(&mut self.keys).into_values());
         self.queue.retain(|_| !self.nodes.is_empty());
         self.began = now;
-        (self.due, self.until) = (now, now.saturating_add(nanos(CONVERGENCE_TIMEOUT)));
+        (self.due, self.until) = (now, now.saturating_add(self.convergence_time()));
+    }
+
+    /// Without a quorum, it is only long enough to notice a node that does not answer.
+    fn convergence_time(&self) -> Nanos {
+        nanos(if self.has_quorum {
+            CONVERGENCE_TIMEOUT
+        } else {
+            reader::REQUEST_TIMEOUT + RETRY_PAUSE
+        })
     }
 
     pub fn next_wakeup(&self) -> Option<Nanos> {
@@ -195,9 +210,11 @@ impl Replicas {
     /// Retries a failed request until the deadline, and then gives up its key.
     fn failed(&mut self, now: Nanos, why: &str, is_unavailable: bool) {
         self.unavailable_since = self.unavailable_since.or(is_unavailable.then_some(now));
-        let outage_end = self.unavailable_since.filter(|_| self.unserved.is_empty()).map(|since| {
-            since.saturating_add(nanos(CONVERGENCE_TIMEOUT)).max(self.recovery_end.unwrap_or(0))
-        });
+        let is_first = self.unserved.iter().all(|it| it.unavailable_at.is_none());
+        let outage_end =
+            self.unavailable_since.filter(|_| is_first && self.has_quorum).map(|since| {
+                since.saturating_add(nanos(CONVERGENCE_TIMEOUT)).max(self.recovery_end.unwrap_or(0))
+            });
         let node = &self.nodes[self.answers.len()];
         let is_awaited = self
             .patience
@@ -213,17 +230,25 @@ impl Replicas {
             return;
         }
 
-        let node = &self.nodes[std::mem::take(&mut self.answers).len()];
+        let at = std::mem::take(&mut self.answers).len();
+        let node = &self.nodes[at];
         self.previous.clear();
         self.unserved.push(Unserved {
             node: node.clone(),
-            key: self.queue.pop_front().unwrap_or_default(),
+            key: self.queue.front().cloned().unwrap_or_default(),
             problem: format!("{node} did not answer `{LOCAL_READ}`: {why}"),
             unavailable_at: is_unavailable.then_some(now),
         });
 
-        // An unavailable replica may be a known failure, which must not hide a difference elsewhere.
-        if self.unserved[0].unavailable_at.is_none() || self.unserved.len() >= UNSERVED_MAX {
+        // The failure of one node or replica may be known, and must not hide a difference elsewhere.
+        if !is_unavailable && self.goes_on_without_node {
+            self.nodes.remove(at);
+            (self.until, self.progressed_at) = (now.saturating_add(self.convergence_time()), None);
+        } else {
+            self.queue.pop_front();
+        }
+        let must_stop = !self.goes_on_without_node && self.unserved[0].unavailable_at.is_none();
+        if must_stop || self.nodes.is_empty() || self.unserved.len() >= UNSERVED_MAX {
             self.queue.clear();
         }
     }
@@ -235,7 +260,7 @@ impl Replicas {
 
         // A replica that returns within the recovery limit needs time to catch up.
         if self.unavailable_since.take().is_some_and(|since| Some(since) < self.recovery_end) {
-            self.until = now.saturating_add(nanos(CONVERGENCE_TIMEOUT));
+            self.until = now.saturating_add(self.convergence_time());
         }
 
         let answers = self.nodes.iter().zip(std::mem::take(&mut self.answers));
@@ -319,7 +344,7 @@ mod tests {
         let plan = ClientPlan { count: 4, nodes, has_local_reads: true, ..ClientPlan::default() };
         let mut replicas = Replicas::new(&plan, Duration::ZERO).unwrap();
         keys.iter().for_each(|key| replicas.used(&json!(key)));
-        replicas.recovery_end = Some(RECOVERY_END);
+        (replicas.recovery_end, replicas.goes_on_without_node) = (Some(RECOVERY_END), true);
         replicas.patience = Some(Patience { longest: RECOVERY_END, ..Patience::default() });
         replicas.begin(0, vec![json!("a")]);
         loop {
@@ -375,6 +400,12 @@ mod tests {
         let result = ask(&["a"], |node, _, _| (node == "n1").then_some(json!(1)));
         assert_eq!(result["problem"], "n2 did not answer `local-read`: timeout");
         assert!(result["unavailable_at"].is_null(), "the client program may hang");
+    }
+
+    #[test]
+    fn the_other_nodes_are_still_read_after_one_has_failed() {
+        let result = ask(&["b"], |node, _, _| (node == "n2").then_some(json!(1)));
+        assert_eq!(result["compared"], 2, "{result}");
     }
 
     #[test]

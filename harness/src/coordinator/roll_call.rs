@@ -53,10 +53,17 @@ impl RollCall {
         }
     }
 
-    pub fn advance(&mut self, now: Nanos, doubtful: Option<&NodeId>, out: &mut Vec<Action>) {
+    /// A doubtful node is asked repeatedly, and an unheard one at once.
+    pub fn advance(
+        &mut self,
+        now: Nanos,
+        doubtful: Option<&NodeId>,
+        unheard: Option<&NodeId>,
+        out: &mut Vec<Action>,
+    ) {
+        let node = if doubtful.is_some() && now >= self.next_at { doubtful } else { unheard };
         if self.reader.poll(now, out)
-            && now >= self.next_at
-            && let Some((node, request)) = doubtful.zip(self.request.as_ref())
+            && let Some((node, request)) = node.zip(self.request.as_ref())
         {
             self.next_at = now + nanos(INTERVAL);
             self.reader.request(now, node, request.clone(), out);

@@ -10,6 +10,7 @@ mod scanner;
 mod states;
 mod volatility;
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::NodeId;
@@ -21,6 +22,7 @@ use workloads::{Operation, Outcome};
 use super::clients::Clients;
 use super::continuity::Epoch;
 use super::event::{Action, Complete, Nanos, nanos};
+use super::limits;
 use super::nodes::{Node, Nodes, Process};
 use super::plan::{Plan, RoundsPlan};
 use super::replicas::CONVERGENCE_TIMEOUT;
@@ -52,6 +54,9 @@ const SUSPECTS: usize = 2;
 /// The extra time for a suspicion, and for the proof of locality, at the end of a run.
 const OVERTIME: Duration = Duration::from_secs(90);
 
+/// So many local reads must time out before a node counts as hung.
+const UNFENCED_PASSES_MAX: u32 = 3;
+
 /// The parts of the coordinator that rounds use.
 pub struct Context<'a> {
     pub now: Nanos,
@@ -60,6 +65,8 @@ pub struct Context<'a> {
     pub epoch: Epoch,
     /// Present in the last comparison of a cluster that has recovered.
     pub patience: Option<Patience>,
+    /// In the last comparison: whether crashes have made a last fence impossible.
+    pub is_quorum_lost: bool,
     pub nodes: &'a mut Nodes,
     pub clients: &'a mut Clients,
     pub workload: &'a mut Generators,
@@ -92,6 +99,10 @@ pub struct Rounds {
     pub scanner: Scanner,
     states: States,
     locality: Option<Locality>,
+    /// The passes that have read the nodes although the last fence could not be written.
+    unfenced_passes: u32,
+    /// False in the replay of an old run.
+    reads_without_fence: bool,
     /// Whether every running node has shown the current fence.
     is_complete: bool,
 }
@@ -106,6 +117,8 @@ struct Writes {
     /// Whether a fence is pending, and no command has overlapped it.
     is_fencing: bool,
     was_rewritten: bool,
+    /// The latest fence that was acknowledged, unless a later one may have taken effect.
+    last_fence: Option<u64>,
     problem: String,
 }
 
@@ -142,6 +155,8 @@ impl Rounds {
             ),
             states: States::new(own.api.clone()),
             locality: None,
+            unfenced_passes: 0,
+            reads_without_fence: !plan.quirks.waits_without_quorum,
             is_complete: false,
             plan: own,
         })
@@ -222,6 +237,7 @@ impl Rounds {
         let is_fencing = *f == FENCE && std::mem::take(&mut self.writes.is_fencing);
         if let Outcome::Info(_) = outcome {
             self.states.doubt();
+            self.writes.last_fence.take_if(|_| *f == FENCE);
         }
 
         match (*f, outcome) {
@@ -231,6 +247,9 @@ impl Rounds {
             }
             (FENCE | SETUP, Outcome::Ok(_)) => {
                 self.writes.node.clone_from(node);
+                if *f == FENCE {
+                    self.writes.last_fence = value.as_u64();
+                }
                 self.writes.set_up += usize::from(*f == SETUP);
                 if let Some(fence) = value.as_u64().filter(|_| is_fencing) {
                     self.states.fenced(now, fence);
@@ -274,6 +293,9 @@ impl Rounds {
         if self.locality.is_some() {
             return self.prove_locality(context);
         }
+        if self.unfenced_passes > 0 {
+            return self.read_without_fence(context);
+        }
 
         if is_outdated {
             self.scanner.cancel();
@@ -299,7 +321,7 @@ impl Rounds {
 
         if self.locality.is_some() {
             self.prove_locality(context);
-        } else if self.goal.is_some() {
+        } else if self.goal.is_some() && self.unfenced_passes == 0 {
             self.send(context);
         }
         let is_script_free = matches!(goal, Goal::Work | Goal::Close) && !self.is_suspicious();
@@ -458,6 +480,7 @@ impl Rounds {
             _ if self.is_suspicious() => {
                 self.goal_since.saturating_add(nanos(limit.saturating_add(OVERTIME)))
             }
+            _ if context.is_quorum_lost => self.goal_since + nanos(limits::READS_WITHOUT_QUORUM),
             Some(_) => self.timers.fenced_at.saturating_add(wait),
             None => self.goal_since + nanos(CONVERGENCE_TIMEOUT),
         };
@@ -473,20 +496,65 @@ impl Rounds {
             let recently = context.now.saturating_sub(wait / 2);
             let is_slow =
                 |node: &NodeId| context.patience.is_some() && self.has_progressed(node, recently);
+            let is_shown = self.states.samples().next().is_some() && !context.is_quorum_lost;
+            let end = |node: NodeId| match self.states.readings.get(&node) {
+                Some(Reading::Behind(reply)) if is_shown && !is_slow(&node) => {
+                    FinalState::Lagging { node, waited_ns: wait, reply: reply.clone() }
+                }
+                _ => FinalState::Unread(self.problem_of(&node).unwrap_or_else(|| self.problem())),
+            };
+
+            // If no node shows the fence, the problem is the cluster's.
+            let ends = unread.into_iter().filter(|_| is_shown).map(|it| (it.clone(), end(it)));
+            let ends = BTreeMap::from_iter(ends);
             let lagging =
-                unread.into_iter().find_map(|node| match self.states.readings.get(&node) {
-                    Some(Reading::Behind(reply))
-                        if self.states.samples().next().is_some() && !is_slow(&node) =>
-                    {
-                        Some(FinalState::Lagging { node, waited_ns: wait, reply: reply.clone() })
-                    }
-                    _ => None,
-                });
+                ends.values().find(|it| matches!(it, FinalState::Lagging { .. })).cloned();
             self.states.results.end = lagging.or(Some(FinalState::Unread(self.problem())));
-            self.goal = None;
+            self.states.results.unread = ends;
+
+            match self.states.fence.is_none() && self.reads_without_fence {
+                true => self.begin_unfenced_pass(self.unread(context.nodes), context),
+                false => self.goal = None,
+            }
         } else {
             self.rewrite_once(context.now);
         }
+    }
+
+    fn begin_unfenced_pass(&mut self, nodes: Vec<NodeId>, context: &mut Context<'_>) {
+        if nodes.is_empty() || self.unfenced_passes == UNFENCED_PASSES_MAX {
+            self.goal = None;
+            return;
+        }
+        self.unfenced_passes += 1;
+        self.scanner.begin(
+            context.now,
+            self.writes.last_fence.unwrap_or(u64::MAX),
+            nodes,
+            context.out,
+        );
+    }
+
+    /// An outage must not hide that a node hangs, or had stopped applying writes. States are not
+    /// compared, because commands have followed the latest fence.
+    fn read_without_fence(&mut self, context: &mut Context<'_>) {
+        let Some(readings) = self.scanner.advance(context.now, context.out) else { return };
+        let is_shown = readings.iter().any(|(_, it)| matches!(it, Reading::Shown(_)));
+        let fence = self.writes.last_fence.filter(|_| is_shown && !context.is_quorum_lost);
+        let waited_ns = context.now - self.timers.fenced_at;
+
+        let mut failed = Vec::new();
+        for (node, reading) in readings {
+            match reading {
+                Reading::Behind(reply) if fence.is_some_and(|it| !shows_fence(&reply, it)) => {
+                    let end = FinalState::Lagging { node: node.clone(), waited_ns, reply };
+                    self.states.results.unread.insert(node, end);
+                }
+                Reading::Failed(_) => failed.push(node),
+                _ => {}
+            }
+        }
+        self.begin_unfenced_pass(failed, context);
     }
 
     fn has_progressed(&self, node: &NodeId, since: Nanos) -> bool {
@@ -508,26 +576,27 @@ impl Rounds {
     /// Why the nodes cannot be compared now.
     pub fn problem(&self) -> String {
         let api = &self.plan.api;
-        let Some(fence) = self.states.fence else {
+        if self.states.fence.is_none() {
             let command = api.setup.get(self.writes.set_up).unwrap_or(&api.fence.write);
             return format!("no node accepts `{command}`: {}", self.writes.problem);
-        };
+        }
 
-        let problem = |(node, reading): (&NodeId, &Reading)| match reading {
+        let first = self.states.readings.keys().find_map(|node| self.problem_of(node));
+        first.unwrap_or("the nodes did not answer in time".into())
+    }
+
+    fn problem_of(&self, node: &NodeId) -> Option<String> {
+        let (fence, read) = (self.states.fence?, &self.plan.api.fence.read);
+        match self.states.readings.get(node)? {
             Reading::Behind(reply) if shows_fence(reply, fence) => {
                 Some(format!("{node} shows its fence, but not its state in time"))
             }
             Reading::Behind(reply) => {
-                Some(format!("`{}` at {node} does not show {fence}, but `{reply}`", api.fence.read))
+                Some(format!("`{read}` at {node} does not show {fence}, but `{reply}`"))
             }
             Reading::Failed(why) => Some(format!("the state of {node} cannot be read: {why}")),
             Reading::Shown(_) => None,
-        };
-        self.states
-            .readings
-            .iter()
-            .find_map(problem)
-            .unwrap_or("the nodes did not answer in time".into())
+        }
     }
 
     pub fn results(&mut self) -> StateResults {

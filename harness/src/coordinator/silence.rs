@@ -8,7 +8,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use protocol::NodeId;
 use protocol::any::AnyReply;
-use protocol::error_code::{CRASH, KEY_DOES_NOT_EXIST, PRECONDITION_FAILED, TIMEOUT};
+use protocol::error_code::{
+    CRASH, KEY_DOES_NOT_EXIST, PRECONDITION_FAILED, TEMPORARILY_UNAVAILABLE, TIMEOUT,
+};
 use protocol::message::Reply;
 use workloads::Operation;
 
@@ -104,6 +106,8 @@ struct Gap {
 struct NodeAccount {
     /// The kinds that it has served, in any incarnation.
     served: BTreeSet<&'static str>,
+    /// The kinds whose latest answer since the last heal was a refusal that named no leader.
+    refused: BTreeSet<&'static str>,
     /// Whether this incarnation has served a request.
     has_started: bool,
     disturbed_at: Option<Nanos>,
@@ -111,20 +115,36 @@ struct NodeAccount {
     /// The first request since its last answer, and whether it has had the time to answer.
     owes_since: Option<Nanos>,
     is_doubtful: bool,
+    /// When it last answered, or refused a connection.
+    heard_at: Nanos,
+    /// When a local read was sent that it has left unanswered for too long, with no fault on it.
+    ignored_at: Option<Nanos>,
     /// By kind. The gap of the whole node has none.
     gaps: BTreeMap<Option<&'static str>, Gap>,
 }
 
 impl NodeAccount {
-    fn doubtful_at(&self, is_virtual: bool) -> Option<Nanos> {
-        let since =
-            self.owes_since.filter(|_| self.has_started)?.max(self.disturbed_at.unwrap_or(0));
-        Some(since + if is_virtual { HESITATION } else { REAL_HESITATION })
+    fn doubtful_at(&self, grace: Grace) -> Option<Nanos> {
+        let since = self.owes_since?.max(self.disturbed_at.unwrap_or(0));
+        Some(since.saturating_add(self.grace(grace)))
     }
 
-    fn clear_doubt(&mut self) {
-        (self.owes_since, self.is_doubtful) = (None, false);
+    fn grace(&self, grace: Grace) -> Nanos {
+        if self.has_started { grace.running } else { grace.starting }
     }
+
+    fn clear_doubt(&mut self, now: Nanos) {
+        (self.owes_since, self.is_doubtful) = (None, false);
+        (self.heard_at, self.ignored_at) = (now, None);
+    }
+}
+
+/// How long a node may take to answer before restarts wait for it.
+#[derive(Clone, Copy)]
+struct Grace {
+    running: Nanos,
+    /// A node may hang before its first answer, so it gets only the time of the cluster's first start.
+    starting: Nanos,
 }
 
 pub struct Account {
@@ -132,9 +152,15 @@ pub struct Account {
     nodes: Vec<NodeAccount>,
     blocking: Vec<String>,
     is_api: bool,
+    owes_local_reads: bool,
+    grace: Grace,
+    /// False in the replay of an old run.
+    doubts_starting_nodes: bool,
     is_virtual: bool,
     /// A request that takes this long has timed out.
     timeout: Nanos,
+    /// A client program's own timeout counts as one from this length on.
+    own_timeout_min: Nanos,
     /// The limit on the silence of a node. A single kind gets one recovery limit.
     longest: Nanos,
 
@@ -167,14 +193,26 @@ pub struct Account {
 impl Account {
     /// `None` for a replay of a run that kept no account.
     pub fn new(plan: &Plan) -> Option<Account> {
+        // A client program's own timeout may expire a little earlier.
+        let timeout = nanos(plan.clients.op_timeout).max(TIMEOUT_MIN) / 10 * 9;
         (!plan.quirks.no_silences).then(|| Account {
             ids: plan.nodes.clone(),
             nodes: plan.nodes.iter().map(|_| NodeAccount::default()).collect(),
             blocking: plan.recovery.blocking.clone(),
             is_api: plan.rounds.is_some(),
+            owes_local_reads: !plan.quirks.waits_without_quorum,
             is_virtual: plan.is_deterministic,
-            // A client program's own timeout may expire a little earlier.
-            timeout: nanos(plan.clients.op_timeout).max(TIMEOUT_MIN) / 10 * 9,
+            grace: Grace {
+                running: if plan.is_deterministic { HESITATION } else { REAL_HESITATION },
+                starting: Nanos::MAX,
+            },
+            doubts_starting_nodes: !plan.quirks.unasked_restarts,
+            timeout,
+            own_timeout_min: if plan.quirks.own_timeouts {
+                timeout
+            } else {
+                timeout.min(TIMEOUT_MIN)
+            },
             longest: nanos(plan.recovery.longest_wait()),
             operations: BTreeMap::new(),
             in_flight: BTreeMap::new(),
@@ -204,6 +242,9 @@ impl Account {
         for action in actions {
             match action {
                 Action::Invoke(Invoke { client, f, key, value, .. }) => {
+                    if self.first_asked_at.is_none() && self.doubts_starting_nodes {
+                        self.grace.starting = now.max(self.grace.running);
+                    }
                     self.first_asked_at.get_or_insert(now);
                     let command = || Operation { f, key: key.clone(), value: value.clone() };
                     self.operations
@@ -238,7 +279,16 @@ impl Account {
 
         // A later fault does not clear a doubt, because a healthy node has answered by then.
         for node in &mut self.nodes {
-            node.is_doubtful |= node.doubtful_at(self.is_virtual).is_some_and(|at| at <= now);
+            node.is_doubtful |= node.doubtful_at(self.grace).is_some_and(|at| at <= now);
+        }
+
+        // A fault that begins before such a read times out does not explain it.
+        for request in self.in_flight.values().filter(|it| it.kind == LOCAL) {
+            let node = &mut self.nodes[request.node];
+            let is_undisturbed = node.has_started && node.disturbed_at <= Some(request.sent_at);
+            if is_undisturbed && now - request.sent_at >= TIMEOUT_MIN {
+                node.ignored_at.get_or_insert(request.sent_at);
+            }
         }
 
         match event {
@@ -249,8 +299,9 @@ impl Account {
                         self.miss(now, request)
                     }
                     error => {
-                        self.answer(request.node, request.kind, error.is_none());
+                        self.answer(now, request.node, request.kind, error.is_none());
                         self.count_turn(now, &request);
+                        self.note_refusal(&request, reply);
                     }
                 }
             }
@@ -261,7 +312,7 @@ impl Account {
                 };
                 match request {
                     Some(it) if now - it.sent_at >= timeout(&it) => self.miss(now, it),
-                    Some(it) if it.kind == LOCAL => self.nodes[it.node].clear_doubt(),
+                    Some(it) if it.kind == LOCAL => self.nodes[it.node].clear_doubt(now),
                     _ => {}
                 }
             }
@@ -269,7 +320,7 @@ impl Account {
                 let own =
                     self.missed.iter().rfind(|it| (it.client, it.msg_id) == (*client, *msg_id));
                 if let Some(&Request { node, kind, .. }) = own {
-                    self.answer(node, kind, false);
+                    self.answer(now, node, kind, false);
                 }
             }
             Event::Polled { node, report, .. } => self.polled(now, node, report),
@@ -278,7 +329,8 @@ impl Account {
                 let node = &mut self.nodes[at];
                 (node.gaps, node.has_started, node.disturbed_at) =
                     (BTreeMap::new(), false, Some(now));
-                node.clear_doubt();
+                node.refused.clear();
+                node.clear_doubt(now);
             }
             _ => {}
         }
@@ -291,19 +343,19 @@ impl Account {
 
     /// Whether an error is the client program's own, because the node sent nothing.
     fn is_miss(&self, now: Nanos, request: &Request, code: u32, nodes: &Nodes) -> bool {
-        let is_slow = now - request.sent_at >= self.timeout;
+        let waited = now - request.sent_at;
         if request.kind != LOCAL || !self.is_api {
-            return is_slow && code == TIMEOUT;
+            return code == TIMEOUT && waited >= self.own_timeout_min;
         }
         // Every node of `[api]` takes reads, so none has closed its port as a standby.
-        is_slow || nodes.absences().closed.contains(&self.ids[request.node])
+        waited >= self.timeout || nodes.absences().closed.contains(&self.ids[request.node])
     }
 
     fn polled(&mut self, now: Nanos, node: &NodeId, report: &Report) {
         let Some(node) = self.index(node) else { return };
         let sent_at = std::mem::replace(&mut self.nodes[node].polled_at, now);
         match report {
-            Report::Status(_) => self.answer(node, LOCAL, true),
+            Report::Status(_) => self.answer(now, node, LOCAL, true),
             Report::Silent if now - sent_at >= SLOW_POLL && self.nodes[node].has_started => {
                 let client = ClientIndex::MAX;
                 self.miss(
@@ -316,7 +368,7 @@ impl Account {
     }
 
     /// An error may be a refused connection, so only a served request shows that a node has started.
-    fn answer(&mut self, at: usize, kind: &'static str, is_served: bool) {
+    fn answer(&mut self, now: Nanos, at: usize, kind: &'static str, is_served: bool) {
         let node = &mut self.nodes[at];
         // A template may hang only with some arguments, so its missed command is still repeated.
         let gap = node
@@ -333,7 +385,26 @@ impl Account {
 
         node.served.extend(is_served.then_some(kind));
         node.has_started |= is_served;
-        node.clear_doubt();
+        node.clear_doubt(now);
+    }
+
+    fn note_refusal(&mut self, request: &Request, reply: &AnyReply) {
+        let node = &mut self.nodes[request.node];
+        let is_refusal = matches!(
+            reply,
+            AnyReply::Known(Reply::Error { code: TEMPORARILY_UNAVAILABLE, leader: None, .. })
+        );
+        if is_refusal && node.has_started && self.healed_at.is_some() && request.kind != LOCAL {
+            node.refused.insert(request.kind);
+        } else {
+            node.refused.remove(request.kind);
+        }
+    }
+
+    /// The nodes that refuse some kind of request, and so do not hang.
+    pub fn refusing(&self) -> Vec<NodeId> {
+        let refusing = self.ids.iter().zip(&self.nodes).filter(|(_, it)| !it.refused.is_empty());
+        refusing.filter(|(_, it)| it.ignored_at.is_none()).map(|(id, _)| id.clone()).collect()
     }
 
     /// A deposed primary may still answer what it received under a fault, so that does not count.
@@ -357,7 +428,11 @@ impl Account {
     fn miss(&mut self, now: Nanos, request: Request) {
         let Request { node, kind, .. } = request;
         // A node may always have ignored this kind. A template is different: the user expects a reply.
-        let is_owed = self.is_api || self.nodes[node].served.contains(kind);
+        // So is a local read, which every node must answer that has started.
+        let is_local = kind == LOCAL && self.owes_local_reads && self.nodes[node].has_started;
+        let is_owed = self.is_api
+            || self.nodes[node].served.contains(kind)
+            || is_local && self.nodes.iter().any(|it| it.served.contains(LOCAL));
         if !is_owed || self.blocking.iter().any(|it| it == kind) {
             return;
         }
@@ -392,6 +467,7 @@ impl Account {
             since_ns: request.sent_at,
             noticed_ns: now,
             proven_ns: None,
+            local_ns: None,
             overdue_ns: None,
         });
         let has_settled = self.disturbed_at.is_none_or(|at| now - at >= AFTERMATH);
@@ -447,11 +523,28 @@ impl Account {
         Some(&self.ids[self.nodes.iter().position(|it| it.is_doubtful)?])
     }
 
+    /// A running node that had not answered anything for a while at this time, and has not since.
+    pub fn unheard(&self, time: Nanos) -> Option<&NodeId> {
+        let is_unheard = |(at, node): &(usize, &NodeAccount)| {
+            let is_disturbed = (self.disturbance.nodes >> at) & 1 == 1;
+            let silent_since = if node.has_started {
+                node.heard_at
+            } else {
+                node.heard_at.max(node.disturbed_at.unwrap_or(0))
+            };
+            let takes_requests = !node.served.is_empty();
+            takes_requests
+                && !is_disturbed
+                && silent_since.saturating_add(node.grace(self.grace)) < time
+        };
+        self.nodes.iter().enumerate().find(is_unheard).map(|(at, _)| &self.ids[at])
+    }
+
     pub fn next_doubt(&self, now: Nanos) -> Option<Nanos> {
         self.nodes
             .iter()
-            .filter_map(|it| it.doubtful_at(self.is_virtual))
-            .filter(|at| *at > now)
+            .filter_map(|it| it.doubtful_at(self.grace))
+            .filter(|at| (now + 1..Nanos::MAX).contains(at))
             .min()
     }
 
@@ -524,7 +617,26 @@ impl Account {
         let open = self
             .gaps()
             .filter(|(at, _, gap)| !self.is_hung(&self.ids[*at]) && self.expects_answer(gap));
-        self.hung.iter().chain(open.filter_map(|(.., gap)| gap.silence.as_ref())).cloned().collect()
+        let open = open.filter_map(|(.., gap)| gap.silence.as_ref());
+        let mut all = Vec::from_iter(self.hung.iter().chain(open).cloned());
+
+        for (node, account) in self.ids.iter().zip(&self.nodes) {
+            let Some(since_ns) = account.ignored_at else { continue };
+            let noticed_ns = since_ns + TIMEOUT_MIN;
+            match all.iter_mut().find(|it| it.node == *node && it.kind.is_none()) {
+                Some(silence) => silence.local_ns = Some(noticed_ns),
+                None => all.push(Silence {
+                    node: node.clone(),
+                    kind: None,
+                    since_ns,
+                    noticed_ns,
+                    proven_ns: None,
+                    local_ns: Some(noticed_ns),
+                    overdue_ns: None,
+                }),
+            }
+        }
+        all
     }
 }
 

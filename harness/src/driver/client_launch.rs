@@ -159,6 +159,11 @@ impl Launcher {
             )?;
         }
 
+        if !self.quirks.own_timeouts {
+            let variable = http_client::OP_TIMEOUT_VARIABLE.to_owned();
+            env.insert(variable, self.op_timeout.as_millis().to_string());
+        }
+
         let has_tests = self.system.commands.as_ref().is_some_and(TestCommands::are_for_antithesis);
         let needs_library = (self.system.antithesis || has_tests) && rootfs.is_none();
         let sdk_library = needs_library.then(sdk_library).transpose()?;

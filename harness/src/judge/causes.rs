@@ -7,9 +7,8 @@ use serde_json::Value as Json;
 
 use super::compat;
 use super::finding::{Examined, Finding, Findings};
-use super::run::liveness::WERE_ALL_RUNNING;
 use super::signature::Signature;
-use super::{AVAILABILITY, LOG_ALARMS, UNEXPECTED_EXIT};
+use super::{LOG_ALARMS, UNEXPECTED_EXIT};
 
 /// The stat that names the earliest violated check, if a node crashed later.
 pub const BEFORE_EXIT: &str = "violated_before_exit";
@@ -86,7 +85,8 @@ pub fn every_cause(verdict: &RunVerdict) -> Vec<Finding> {
     let before_exit = verdict.stats.get(BEFORE_EXIT).and_then(Json::as_str);
     all.sort_by_cached_key(|it| {
         let began = is_timed.then(|| beginning(it, &exits));
-        (began, Some(it.check.name.as_str()) != before_exit, it.signature.rank())
+        let line = it.onset_line.filter(|_| is_timed).unwrap_or(u64::MAX);
+        (began, Some(it.check.name.as_str()) != before_exit, it.signature.rank(), line)
     });
     all
 }
@@ -111,16 +111,8 @@ fn exits(all: &[Finding]) -> Vec<Finding> {
 /// Whether another finding accounts for this one, in a run with these exits.
 fn is_consequence(verdict: &RunVerdict, finding: &Finding, exits: &[Finding]) -> bool {
     let Finding { signature, check, .. } = finding;
-    if check.is_implied() {
+    if check.is_implied() || compat::findings::follows_crash(finding, exits) {
         return true;
-    }
-
-    // A crash explains a lack of progress, unless every node was running again.
-    if signature.is_about_progress() {
-        // An outage that had already ended is not its doing.
-        let end = finding.time_ns.filter(|_| check.name == AVAILABILITY).unwrap_or(u64::MAX);
-        return exits.iter().any(|it| it.onset_ns <= Some(end))
-            && check.evidence[WERE_ALL_RUNNING] != true;
     }
 
     // The alarm of a crash adds nothing to its exit, except that further alarms may be unlisted.
@@ -163,9 +155,10 @@ mod tests {
     fn the_earliest_finding_leads_but_an_alarm_does_not_displace_its_crash() {
         let check = |(signature, millis): (&str, Option<u64>)| {
             let signature = Signature::from(signature);
-            let found = Finding::new(signature.check(), signature.clone(), "", Json::Null);
+            let found = Finding::of_json(signature.check(), signature.clone(), "", Json::Null);
             Finding { onset_ns: millis.map(|it| it * 1_000_000), ..found }
-                .into_check(Examined::Whole)
+                .alone(Examined::Whole)
+                .store()
         };
         let expected = [
             ("linearizable: stale-read", Some(100)),
@@ -185,7 +178,7 @@ mod tests {
     fn another_refinement_or_key_is_no_recurrence() {
         let finding = |signature: &str, key: &str| Finding {
             keys: [key.to_owned()].into(),
-            ..Finding::new("stream", signature.into(), "", Json::Null)
+            ..Finding::of_json("stream", signature.into(), "", Json::Null)
         };
         let original = finding("stream: duplicate", "1");
         let others = [
@@ -195,20 +188,21 @@ mod tests {
         ];
 
         let verdicts =
-            others.map(|it| RunVerdict::new("x", vec![it.into_check(Examined::Whole)], vec![]));
+            others.map(|it| RunVerdict::new("x", vec![it.alone(Examined::Whole).store()], vec![]));
         assert_eq!(verdicts.map(|it| recurs(&original, &it)), [true, false, false]);
     }
 
     #[test]
-    fn a_later_crash_does_not_explain_an_outage() {
+    fn in_an_old_verdict_only_an_earlier_crash_explains_an_outage() {
         let check = |name: &str, time| {
-            let found = Finding::new(name, name.into(), "", Json::Null);
+            let found = Finding::of_json(name, name.into(), "", Json::Null);
             Finding { onset_ns: Some(time), time_ns: Some(time), ..found }
-                .into_check(Examined::Whole)
+                .alone(Examined::Whole)
+                .store()
         };
 
         for (crashed_at, failures) in [(8, 1), (9, 2)] {
-            let checks = vec![check(AVAILABILITY, 8), check(UNEXPECTED_EXIT, crashed_at)];
+            let checks = vec![check("availability", 8), check(UNEXPECTED_EXIT, crashed_at)];
             assert_eq!(causes(&RunVerdict::new("x", checks, Vec::new())).len(), failures);
         }
     }

@@ -1,15 +1,17 @@
-//! What a violated check returns: its findings, and how far it examined.
+//! The results of checks, and the findings of a violated one.
 //!
-//! [`Findings::into_check`] gives the stored form, and [`Findings::of`] reads it back without loss.
-//! Only the verdicts of earlier versions need `compat`, which recovers findings from sentences.
+//! They stay typed while a verdict is made. [`Checked::store`] gives the form of `verdict.json`, and
+//! [`Findings::of`] reads a stored verdict back without loss. Only the verdicts of earlier versions
+//! need `compat`, which recovers findings from sentences.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Deref, DerefMut};
 
 use protocol::NodeId;
 pub use results::evidence::Examined;
 use results::evidence::{Evidence, FindingRecord, Omitted, Repeats};
 use results::timeline::Subject;
-use results::{Check, CheckVerdict, RunDir};
+use results::{Check, CheckVerdict, HarnessFailure, RunDir, RunVerdict};
 use serde_json::{Value as Json, json};
 
 use super::signature::Signature;
@@ -37,7 +39,9 @@ pub struct Finding {
     pub time_ns: Option<u64>,
     /// The later findings with its signature that are not listed.
     pub repeats: Option<Repeats>,
-    /// Its reason and evidence, as if its check had found nothing else.
+    pub evidence: Evidence,
+    /// Its name and reason, as if its check had found nothing else. Until it is stored, the JSON
+    /// has only the details that [`Evidence`] has no field for.
     pub check: Check,
 }
 
@@ -47,22 +51,20 @@ impl Finding {
         check: &str,
         signature: Signature,
         reason: impl Into<String>,
-        evidence: impl Into<Json>,
+        evidence: Evidence,
     ) -> Finding {
-        let check =
-            Check::new(check, CheckVerdict::Violation, reason).with_evidence(evidence.into());
-        let cited = Evidence::of(&check);
         Finding {
             signature,
             aliases: Vec::new(),
-            keys: cited.calls.iter().filter_map(|it| it.key.clone()).collect(),
-            nodes: cited.named_nodes().cloned().collect(),
-            operations: cited.lines.iter().filter_map(|it| it.first().copied()).collect(),
+            keys: evidence.calls.iter().filter_map(|it| it.key.clone()).collect(),
+            nodes: evidence.named_nodes().cloned().collect(),
+            operations: evidence.lines.iter().filter_map(|it| it.first().copied()).collect(),
             onset_line: None,
             onset_ns: None,
             time_ns: None,
             repeats: None,
-            check,
+            evidence,
+            check: Check::new(check, CheckVerdict::Violation, reason),
         }
     }
 
@@ -78,15 +80,41 @@ impl Finding {
         Finding::new(check, signature, reason, evidence)
     }
 
-    /// See [`Check::with_headline`].
-    #[must_use]
-    pub fn with_headline(self, headline: &str) -> Finding {
-        Finding { check: self.check.with_headline(headline), ..self }
+    /// A finding whose evidence is JSON already, as in the verdict of an earlier version.
+    pub fn of_json(check: &str, signature: Signature, reason: &str, evidence: Json) -> Finding {
+        let stored = Check::new(check, CheckVerdict::Violation, reason).with_evidence(evidence);
+        Finding {
+            check: stored.clone(),
+            ..Finding::new(check, signature, "", Evidence::of(&stored))
+        }
     }
 
-    /// The check that has only this finding.
-    pub fn into_check(self, examined: Examined) -> Check {
-        self.into_check_with(Vec::new(), &examined)
+    /// A finding that is one record, such as an exit.
+    pub fn of_record(check: &str, signature: Signature, reason: String, record: Json) -> Finding {
+        Finding::new(check, signature, reason, Evidence::default()).with_details(record)
+    }
+
+    #[must_use]
+    pub fn with_details(self, details: Json) -> Finding {
+        Finding { check: self.check.with_evidence(details), ..self }
+    }
+
+    #[must_use]
+    pub fn at(self, node: Option<&NodeId>, time_ns: Option<u64>) -> Finding {
+        Finding { nodes: node.into_iter().cloned().collect(), onset_ns: time_ns, time_ns, ..self }
+    }
+
+    /// See [`Check::with_headline`].
+    #[must_use]
+    pub fn with_headline(mut self, headline: &str) -> Finding {
+        self.check.reason = format!("{headline} {}", self.check.reason);
+        self.evidence.headline = Some(headline.to_owned());
+        self
+    }
+
+    /// The result of a check that has only this finding.
+    pub fn alone(self, examined: Examined) -> Checked {
+        Checked::Violated(Findings { all: vec![self], examined })
     }
 
     /// Whether a pattern describes it. A bare check name matches only findings of that check.
@@ -99,13 +127,12 @@ impl Finding {
 
     /// Its place in the history: the line of its onset, or else the last line that it cites.
     pub fn line(&self) -> Option<u64> {
-        self.onset_line.or_else(|| Evidence::of(&self.check).lines.into_iter().flatten().max())
+        self.onset_line.or_else(|| self.evidence.lines.iter().flatten().copied().max())
     }
 
     /// Counts a later finding with the same signature, instead of listing it.
     fn add_repeat(&mut self, later: Finding) {
-        let mut operations =
-            BTreeSet::from_iter(Evidence::of(&later.check).calls.into_iter().map(|it| it.f));
+        let mut operations = BTreeSet::from_iter(later.evidence.calls.into_iter().map(|it| it.f));
         let mut count = 1;
         for known in self.repeats.iter().chain(&later.repeats) {
             operations.retain(|it| known.operations.contains(it));
@@ -114,22 +141,8 @@ impl Finding {
         self.repeats = Some(update!(Repeats { count, operations, ..Repeats::default() }));
     }
 
-    fn into_check_with(mut self, further: Vec<Finding>, examined: &Examined) -> Check {
-        self.store();
-        if matches!(examined, Examined::Partial { .. }) {
-            self.store_omitted(Omitted::Findings);
-        }
-
-        let further = further.into_iter().map(|mut it| {
-            it.store();
-            it.check
-        });
-        self.check.with_findings(further.collect(), examined)
-    }
-
-    /// Writes its fields into its evidence.
-    fn store(&mut self) {
-        let record = update!(FindingRecord {
+    fn record(&self) -> FindingRecord {
+        update!(FindingRecord {
             signature: self.signature.to_string(),
             aliases: self.aliases.iter().map(Signature::to_string).collect(),
             keys: self.keys.clone(),
@@ -140,20 +153,25 @@ impl Finding {
             time_ns: self.time_ns,
             repeats: self.repeats.clone(),
             ..FindingRecord::default()
-        });
-        record.store(&mut self.check);
-
-        if self.repeats.is_some() {
-            self.store_omitted(Omitted::Repeats);
-        }
+        })
     }
 
-    /// Scripts may read the released field `omitted`.
-    fn store_omitted(&mut self, omitted: Omitted) {
-        match self.check.evidence.get_mut(0).and_then(Json::as_object_mut) {
-            Some(record) => _ = record.insert("omitted".to_owned(), json!(omitted)),
-            None => self.check.add_evidence(|it| it.omitted = Some(omitted)),
+    /// Its check with all its evidence, as earlier versions stored it.
+    pub fn unrecorded(self) -> Check {
+        let mut check = self.check;
+        check.add_evidence(|it| *it = self.evidence);
+        check
+    }
+
+    /// The stored form of this finding alone.
+    pub fn store(self) -> Check {
+        let (record, has_repeats) = (self.record(), self.repeats.is_some());
+        let mut check = self.unrecorded();
+        record.store(&mut check);
+        if has_repeats {
+            store_omitted(&mut check, Omitted::Repeats);
         }
+        check
     }
 
     fn read(check: Check) -> Option<Finding> {
@@ -168,8 +186,17 @@ impl Finding {
             onset_ns: record.onset_ns,
             time_ns: record.time_ns,
             repeats: record.repeats,
+            evidence: Evidence::of(&check),
             check,
         })
+    }
+}
+
+/// Scripts may read the released field `omitted`.
+fn store_omitted(check: &mut Check, omitted: Omitted) {
+    match check.evidence.get_mut(0).and_then(Json::as_object_mut) {
+        Some(record) => _ = record.insert("omitted".to_owned(), json!(omitted)),
+        None => check.add_evidence(|it| it.omitted = Some(omitted)),
     }
 }
 
@@ -182,7 +209,7 @@ pub struct Findings {
 }
 
 impl Findings {
-    /// The findings of a check; `None` unless it is violated, and this version made it.
+    /// The findings of a stored check; `None` unless it is violated, and this version made it.
     pub fn of(check: &Check) -> Option<Findings> {
         let examined = Examined::of(check).filter(|_| check.verdict == CheckVerdict::Violation)?;
         let all = check.findings().into_iter().map(Finding::read).collect::<Option<_>>()?;
@@ -203,8 +230,8 @@ impl Findings {
         Findings { examined: self.examined.and(other.examined), ..self }
     }
 
-    /// The violated check; `None` if there is no finding.
-    pub fn into_check(self) -> Option<Check> {
+    /// The result of their check; `None` if there is no finding.
+    pub fn violated(self) -> Option<Checked> {
         let mut listed: Vec<Finding> = Vec::new();
         let mut firsts: BTreeMap<Signature, usize> = BTreeMap::new();
         for finding in self.all {
@@ -215,15 +242,91 @@ impl Findings {
             }
         }
 
-        let mut listed = listed.into_iter();
-        Some(listed.next()?.into_check_with(listed.collect(), &self.examined))
+        (!listed.is_empty()).then_some(Checked::Violated(Findings { all: listed, ..self }))
     }
+}
+
+/// The result of a check.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Checked {
+    /// It is valid, undecided or skipped.
+    Unviolated(Check),
+    /// There is at least one finding.
+    Violated(Findings),
+}
+
+impl From<Check> for Checked {
+    fn from(check: Check) -> Checked {
+        Checked::Unviolated(check)
+    }
+}
+
+/// The name, verdict and reason of a violated check are those of its first finding.
+impl Deref for Checked {
+    type Target = Check;
+
+    fn deref(&self) -> &Check {
+        match self {
+            Checked::Unviolated(check) => check,
+            Checked::Violated(found) => &found.all[0].check,
+        }
+    }
+}
+
+impl DerefMut for Checked {
+    fn deref_mut(&mut self) -> &mut Check {
+        match self {
+            Checked::Unviolated(check) => check,
+            Checked::Violated(found) => &mut found.all[0].check,
+        }
+    }
+}
+
+impl Checked {
+    pub fn findings(&self) -> &[Finding] {
+        if let Checked::Violated(found) = self { &found.all } else { &[] }
+    }
+
+    pub fn findings_mut(&mut self) -> &mut [Finding] {
+        if let Checked::Violated(found) = self { &mut found.all } else { &mut [] }
+    }
+
+    /// Replaces the result by `unknown`.
+    pub fn doubt(&mut self, reason: impl Into<String>) {
+        *self = Check::new(&self.name, CheckVerdict::Unknown, reason).into();
+    }
+
+    /// The form that a verdict has.
+    pub fn store(self) -> Check {
+        let Findings { all, examined } = match self {
+            Checked::Unviolated(check) => return check,
+            Checked::Violated(found) => found,
+        };
+
+        let mut further = Vec::from_iter(all.into_iter().map(Finding::store));
+        let mut first = further.remove(0);
+        if matches!(examined, Examined::Partial { .. }) {
+            store_omitted(&mut first, Omitted::Findings);
+        }
+        first.with_findings(further, &examined)
+    }
+}
+
+/// The verdict with these results.
+pub fn verdict(subject: &str, checks: Vec<Checked>, failures: Vec<HarnessFailure>) -> RunVerdict {
+    RunVerdict::new(subject, checks.into_iter().map(Checked::store).collect(), failures)
+}
+
+/// The operations, nodes and times that each finding refers to.
+pub fn subjects(run: &RunDir, findings: &[&mut Finding]) -> Vec<Subject> {
+    let cited = findings.iter().map(|it| (it.evidence.clone(), it.record(), String::new()));
+    Subject::of_findings(run, cited.collect())
 }
 
 /// Looks up the times of findings that lack them, and the nodes that served their operations.
 pub fn locate(run: &RunDir, findings: &mut [Finding]) {
     let open = Vec::from_iter(findings.iter_mut().filter(|it| it.time_ns.is_none()));
-    let subjects = Subject::all(run, &Vec::from_iter(open.iter().map(|it| &it.check)));
+    let subjects = subjects(run, &open);
 
     for (finding, subject) in open.into_iter().zip(subjects) {
         finding.time_ns = Some(subject.time).filter(|it| *it != u64::MAX);
@@ -251,15 +354,18 @@ mod tests {
             let all = ["x: a", "x: b (c: d)"].map(|it| Finding {
                 aliases: vec!["x: old".into()],
                 onset_ns: Some(5),
-                ..Finding::new("x", it.into(), it, evidence.clone())
+                ..Finding::of_json("x", it.into(), it, evidence.clone())
             });
-            let mut found =
-                Findings { all: all.into(), examined: Examined::EachKey { unexamined: 3 } };
-            let check = found.clone().into_check().unwrap();
+            let examined = Examined::EachKey { unexamined: 3 };
+            let check = Checked::Violated(Findings { all: all.into(), examined }).store();
+            let read = Findings::of(&check).unwrap();
 
-            found.all.iter_mut().for_each(Finding::store);
             assert_eq!(check.evidence.is_array(), evidence.is_array());
-            assert_eq!(Findings::of(&check), Some(found));
+            assert_eq!(
+                (read.all[1].signature.cause(), read.all[1].onset_ns),
+                ("b (c: d)", Some(5))
+            );
+            assert_eq!(Checked::Violated(read).store(), check);
         }
     }
 
@@ -267,7 +373,7 @@ mod tests {
     fn a_full_list_counts_repeats_and_still_takes_a_new_signature() {
         let mut all = vec![finding("lost-write", &["write", "purge"]); LISTED_MAX + 2];
         all.extend([finding("lost-write", &["write"]), finding("diverged-replicas", &[])]);
-        let check = Findings { all, examined: Examined::Whole }.into_check().unwrap();
+        let check = Findings { all, examined: Examined::Whole }.violated().unwrap().store();
 
         let all = Findings::of(&check).unwrap().all;
         assert_eq!(all[LISTED_MAX].signature.cause(), "diverged-replicas");

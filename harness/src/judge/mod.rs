@@ -17,7 +17,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use checker::transactions::Requirement;
-use results::{BudgetLimits, Check, CheckVerdict, HarnessFailure, RunVerdict};
+use results::history::HistorySource;
+use results::{BudgetLimits, CheckVerdict, HarnessFailure, RunVerdict};
 
 use history::findings::Extent;
 use history::tally::Tally;
@@ -29,14 +30,15 @@ pub use history::init::Init;
 pub(crate) use history::split::workloads as history_workloads;
 pub use run::EXCLUSIONS;
 use run::assertions::ASSERTIONS;
-pub use run::availability::AVAILABILITY;
 pub use run::commands::{COMMANDS, histories as command_histories, sources as command_sources};
 pub use run::context::{KNOWN_BUGS, LEAD_UP};
 pub use run::database::{SERVER, server_version};
 pub use run::disruption::Disruption;
 pub use run::integrity::damaged_side_files;
-pub use run::liveness::{ELECTIONS_MIN, LIVENESS, OP_TIMEOUTS_MIN};
 pub use run::parts::{Part, file as history_part, note as note_parts, note_answer};
+pub use run::progress::availability::AVAILABILITY;
+pub use run::progress::liveness::LIVENESS;
+pub use run::progress::wait::{ELECTIONS_MIN, OP_TIMEOUTS_MIN};
 pub use run::regression::REGRESSION;
 pub use run::replicas::REPLICAS;
 pub use run::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
@@ -99,7 +101,7 @@ impl Default for Options {
 
 /// The checks and statistics of a history.
 struct HistoryJudged {
-    checks: Vec<Check>,
+    checks: Vec<finding::Checked>,
     failures: Vec<HarnessFailure>,
     tally: Tally,
     extent: Extent,
@@ -110,6 +112,15 @@ impl HistoryJudged {
     /// Whether the model's own check has this verdict.
     fn is(&self, verdict: CheckVerdict) -> bool {
         self.checks.first().is_some_and(|check| check.verdict == verdict)
+    }
+
+    fn is_violated(&self) -> bool {
+        self.checks.iter().any(|check| check.verdict == CheckVerdict::Violation)
+    }
+
+    fn into_verdict(self, source: &HistorySource) -> RunVerdict {
+        let name = source.name().display().to_string();
+        RunVerdict { stats: self.stats, ..finding::verdict(&name, self.checks, self.failures) }
     }
 }
 
@@ -126,7 +137,7 @@ pub fn with_failures(verdict: RunVerdict, mut failures: Vec<HarnessFailure>) -> 
     }
 }
 
-fn add_duration(verdict: &mut RunVerdict, duration: Duration) {
+fn add_duration(stats: &mut serde_json::Map<String, serde_json::Value>, duration: Duration) {
     let seconds = (duration.as_secs_f64() * 1_000.0).round() / 1_000.0;
-    verdict.stats.insert("check_seconds".to_owned(), seconds.into());
+    stats.insert("check_seconds".to_owned(), seconds.into());
 }

@@ -60,12 +60,28 @@ pub struct Quirks {
     /// Under the tracer, a fault on one of a node's processes counts although it may miss a daemon, and
     /// a graceful restart kills all processes when the first has exited.
     pub ignored_daemons: bool,
+    /// The run waits for a recovery although crashes have left no quorum, and the final comparison
+    /// ends at the first node that does not answer.
+    pub waits_without_quorum: bool,
+    /// A random fault may restart a node that nobody has asked anything for a long time.
+    pub unasked_restarts: bool,
+    /// Client programs use their own timeouts, which count as answers if they are short.
+    pub own_timeouts: bool,
+    /// Final reads look only for acknowledged writes, and read a node once if it has the key.
+    pub acknowledged_only: bool,
+    /// A single node draws faults between nodes, which are then skipped.
+    pub peerless_faults: bool,
+    /// Messages are duplicated without a limit on their rate.
+    pub unlimited_duplicates: bool,
+    /// A traced loop that only computes and reads the clock hardly lets time pass.
+    pub undelayed_clock_loops: bool,
 }
 
 impl Manifest {
     pub fn quirks(&self) -> Quirks {
         let is_lockstep = self.scenario.mode == Mode::Lockstep;
         let predates_service = self.internal.service.is_none();
+        let predates_quorum = self.internal.quorum.is_none();
         Quirks {
             no_stalls: !self.internal.draws_stalls,
             no_datagram_faults: !self.internal.draws_datagram_faults,
@@ -90,6 +106,13 @@ impl Manifest {
             loose_targets: !self.internal.follows_elections,
             unblockable_acks: is_lockstep && !self.internal.drops_acks,
             ignored_daemons: is_lockstep && !self.internal.drops_acks,
+            waits_without_quorum: predates_quorum,
+            unasked_restarts: predates_quorum,
+            own_timeouts: predates_quorum,
+            acknowledged_only: predates_quorum,
+            peerless_faults: predates_quorum,
+            unlimited_duplicates: predates_quorum,
+            undelayed_clock_loops: predates_quorum,
         }
     }
 

@@ -16,8 +16,12 @@ pub struct Service {
     /// The kind of each sentence in the recovery's `unmet`. Empty in old runs.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unmet: Vec<LivenessFailure>,
-    /// The nodes that had not caught up after the last heal, if no other condition was unmet.
+    /// The nodes that the last of those sentences are about. An old run has them only if there is
+    /// no other sentence.
     pub lagging: Vec<NodeId>,
+    /// The nodes that were down, or had failed with corrupt files, at the end of the recovery.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub down: Vec<NodeId>,
     /// The commands that are started repeatedly, and must therefore succeed after the last heal.
     pub repeatable: BTreeSet<String>,
     /// The commands that succeeded, and to which a node sent data after the last heal.

@@ -34,6 +34,9 @@ pub struct StateResults {
     pub lost_fences: u64,
     /// `None` if the run ended before the final comparison did.
     pub end: Option<FinalState>,
+    /// The same for each node that did not show the last fence.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub unread: BTreeMap<NodeId, FinalState>,
     /// By template of a command or a read: why it never succeeded, or `None` if it did.
     pub templates: BTreeMap<String, Option<String>>,
     /// The names of the templates in the last burst, in the order of their last use.

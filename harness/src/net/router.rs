@@ -57,6 +57,13 @@ pub struct Latency {
 const LATENCY_SLOT_NS: u64 = 10_000_000;
 const LOSS_SLOT_NS: u64 = 1_000_000;
 
+/// A link duplicates at most this many messages in a slot. Nodes answer each copy, so duplicates on
+/// both directions of a link can multiply without end.
+const DUPLICATES_PER_SLOT: u32 = 50;
+/// After a slot in which this many were due, the link is flooded, and duplicates none.
+const FLOOD_PER_SLOT: u32 = 500;
+const DUPLICATE_SLOT_NS: u64 = 100_000_000;
+
 /// What keys the random draws of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DrawKey {
@@ -91,6 +98,8 @@ pub struct RouterConfig {
     /// The run's seed.
     pub seed: u64,
     pub draws: DrawKey,
+    /// False in the replay of an old run.
+    pub limits_duplicates: bool,
 }
 
 /// The delivery of a message.
@@ -153,6 +162,7 @@ pub struct Router<M> {
     held_bytes: usize,
     counters: BTreeMap<FaultId, FaultCounters>,
     mitm: Mitm,
+    limits_duplicates: bool,
 }
 
 #[derive(Debug)]
@@ -168,6 +178,28 @@ struct LinkState {
     rules: Option<CompiledRules>,
     /// On a stream link, the fault that withholds an earlier message. Later messages must wait too.
     behind: Option<FaultId>,
+    duplicates: Duplicates,
+}
+
+/// The messages of a link that were due to be duplicated in its latest slot.
+#[derive(Debug, Default)]
+struct Duplicates {
+    slot: u64,
+    count: u32,
+    follows_flood: bool,
+}
+
+impl Duplicates {
+    fn admit(&mut self, now_ns: u64) -> bool {
+        let slot = now_ns / DUPLICATE_SLOT_NS;
+        if slot != self.slot {
+            let follows_flood = slot == self.slot + 1 && self.count >= FLOOD_PER_SLOT;
+            *self = Duplicates { slot, count: 0, follows_flood };
+        }
+
+        self.count += 1;
+        self.count <= DUPLICATES_PER_SLOT && !self.follows_flood
+    }
 }
 
 #[derive(Debug)]
@@ -198,6 +230,7 @@ impl<M: Payload> Router<M> {
             held_bytes: 0,
             counters: BTreeMap::new(),
             mitm: Mitm::default(),
+            limits_duplicates: config.limits_duplicates,
         }
     }
 
@@ -394,7 +427,9 @@ impl<M: Payload> Router<M> {
                 };
 
                 let mut copies = 1;
-                if let Some(fault) = duplicate {
+                if let Some(fault) = duplicate
+                    && (!self.limits_duplicates || self.link(from, to).duplicates.admit(now_ns))
+                {
                     self.counters.entry(fault).or_default().messages_duplicated += 1;
                     decided = (MessageFate::Duplicated, Some(fault));
                     let later = self.unordered_arrival(from, to, number, 1, at_ns);
@@ -447,6 +482,7 @@ impl<M: Payload> Router<M> {
             version: 0,
             rules: None,
             behind: None,
+            duplicates: Duplicates::default(),
         });
         if link.version != self.version {
             link.version = self.version;
@@ -527,6 +563,7 @@ mod tests {
 
     fn router(peers: Delivery) -> Router<u32> {
         Router::new(RouterConfig {
+            limits_duplicates: true,
             nodes: ["n1", "n2", "n3"].map(NodeId::from).to_vec(),
             clients: ["c0", "c1"].map(NodeId::from).to_vec(),
             peers,
@@ -615,6 +652,17 @@ mod tests {
             assert_eq!(counters.messages_dropped, 5 - u64::from(held));
             assert_eq!(router.counters(FaultId(4)).messages_dropped, 5);
         }
+    }
+
+    #[test]
+    fn a_link_limits_the_rate_of_its_duplicates() {
+        let mut router = router(Delivery::Lossy);
+        let twice = table(&[("n1", "n2", 1, Effect::Duplicate { probability: 1.0 })]);
+        router.publish(&twice, 0, &mut Vec::new()).unwrap();
+        assert_eq!(send(&mut router, 0, 1, 500).len(), 500 + DUPLICATES_PER_SLOT as usize);
+        let mut copies =
+            |slot| router.send(slot * DUPLICATE_SLOT_NS, 0, 1, 10, 0, &mut Vec::new()).copies;
+        assert_eq!([copies(1), copies(2)], [1, 2]);
     }
 
     #[test]

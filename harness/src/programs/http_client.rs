@@ -17,8 +17,9 @@ use crate::system::{Exchange, Http};
 /// The hidden subcommand.
 pub const SUBCOMMAND: &str = "http-client";
 
-/// The timeout of an HTTP request. The harness times out earlier, and treats the operation as
-/// indeterminate.
+/// The variable that tells a client program the operation timeout, in milliseconds.
+pub const OP_TIMEOUT_VARIABLE: &str = "WHITEWATER_OP_TIMEOUT_MS";
+/// The least timeout of an HTTP request, so that late replies are recorded.
 const HTTP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Parts of the error messages that stand for an absent key.
@@ -87,7 +88,9 @@ pub(super) fn answer(agent: &Agent, node: &str, http: &Http, request: &Json) -> 
     let (url, body) =
         (format!("{node}{}", fill(&exchange.path, request)), fill(&exchange.body, request));
     let headers = exchange.headers.iter().map(|(name, it)| (name.clone(), fill(it, request)));
-    match call(agent, [&exchange.method, &url, &body], &headers.collect(), HTTP_TIMEOUT) {
+    let op_timeout_ms = std::env::var(OP_TIMEOUT_VARIABLE).ok().and_then(|it| it.parse().ok());
+    let timeout = HTTP_TIMEOUT.max(Duration::from_millis(op_timeout_ms.unwrap_or(0)));
+    match call(agent, [&exchange.method, &url, &body], &headers.collect(), timeout) {
         Err(ureq::Error::Http(error)) => {
             error_reply(error_code::MALFORMED_REQUEST, &error.to_string())
         }

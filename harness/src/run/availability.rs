@@ -82,6 +82,12 @@ impl Prepared {
             kinds.retain(|it| self.is_named(it) || !self.takes_majority(it));
         }
 
+        // A turn that goes to a fault between nodes would be lost. Test hosts are nodes too.
+        let is_alone = self.nodes().len() == 1 && !self.quirks.peerless_faults;
+        if is_alone && crate::nemesis::are_all(&self.scenario.faults) {
+            kinds.retain(|it| !it.group.is_some_and(|group| group.acts_on_peer_messages()));
+        }
+
         let Some(terms) = self.availability(seed) else { return kinds };
         // A Byzantine node already counts as faulty, so a fault on it adds no faulty node.
         // Byzantine nodes are therefore ignored here, and accounted for when a fault is admitted.

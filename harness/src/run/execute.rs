@@ -121,6 +121,14 @@ impl Prepared {
         drop((log, log_of_thread));
         let driven_in = began.elapsed();
 
+        let driven = match driven {
+            Ok(Ending::ContractBroken) => {
+                let repeated =
+                    drawn.repeat_unfinished_step(seed, &run_dir, epoch_ns, watcher).await;
+                repeated.map(|()| Ending::ContractBroken).map_err(|it| storage::explain(&it))
+            }
+            other => other,
+        };
         let driven = driven.and_then(|ending| {
             // A user's checker could mistake the gaps of an incomplete history for a violation.
             if ending == Ending::Completed {
@@ -149,6 +157,31 @@ impl Prepared {
         tidy_containers(&run_dir, &drawn.nodes(), is_valid);
         let Repeatable { transcript, stats, digest, .. } = repeatable;
         Ok(Finished { run_dir, result, stats, driven_in, transcript, digest })
+    }
+
+    /// A step's timeout is in real time, so only a second run can tell a hang from a busy host.
+    async fn repeat_unfinished_step(
+        &self,
+        seed: u64,
+        run_dir: &RunDir,
+        epoch_ns: u64,
+        watcher: &mut dyn Watcher,
+    ) -> Result<(), results::Error> {
+        let mut manifest = Manifest::read(&run_dir.manifest())?;
+        let Some(first) = &mut manifest.internal.unfinished_step else { return Ok(()) };
+
+        let scratch = run_dir.path().join("repetition");
+        let again = RunDir::create_unlinked(&scratch, 0, || 0)?;
+        let (_sender, interrupts) = mpsc::channel(1);
+        let (began, repeatable) = (Instant::now(), &mut Repeatable::default());
+        // If it fails in another way, the first run stays undecided.
+        let _ = self.drive(seed, &again, epoch_ns, began, repeatable, interrupts, watcher).await;
+        let second =
+            Manifest::read(&again.manifest()).ok().and_then(|it| it.internal.unfinished_step);
+        let _ = std::fs::remove_dir_all(scratch);
+
+        first.is_repeated = second.as_ref() == Some(first);
+        manifest.write(&run_dir.manifest())
     }
 
     /// Runs a seed several times. In lockstep, each run is compared with the first: the nodes'

@@ -9,6 +9,7 @@ use crate::coordinator::{
     ActionPlan, ClientPlan, ExitPlan, ExitRule, FaultPlan, Plan, RecoveryPlan, Schedule, Selection,
     SqlPlan,
 };
+use crate::manifest::Quorum;
 use crate::nemesis::heuristics::Heuristic;
 use crate::nemesis::schedule::Pace;
 use crate::nemesis::{finale, stall, upgrade};
@@ -41,7 +42,7 @@ impl Prepared {
                 .map(|it| it.plan(seed, scenario, system, self.recovery_limit())),
             faults,
             clients,
-            recovery: self.recovery_plan(),
+            recovery: self.recovery_plan(seed, &nodes),
             exits: self.exit_plan(seed, &nodes),
             quirks: self.quirks,
             nodes,
@@ -158,10 +159,25 @@ impl Prepared {
             && self.heuristics.has(Heuristic::Rounds)
     }
 
-    fn recovery_plan(&self) -> RecoveryPlan {
+    /// `None` for a replay of a run that waited for a recovery in any case.
+    pub(super) fn quorum(&self, seed: u64, nodes: &[NodeId]) -> Option<Quorum> {
+        if self.quirks.waits_without_quorum {
+            return None;
+        }
+
+        let system = &self.built.system;
+        let members = nodes[..nodes.len() - system.spared(nodes)].to_vec();
+        let count = self.byzantine(seed).members(&members).len();
+        let declared = crate::system::model::tolerated(&system.model, count as u32);
+        let tolerates = declared.map_or(count.saturating_sub(1) / 2, |it| it as usize);
+        Some(Quorum { members, tolerates, serving: self.client_nodes(seed) })
+    }
+
+    fn recovery_plan(&self, seed: u64, nodes: &[NodeId]) -> RecoveryPlan {
         let (system, can) = (&self.built.system, self.backend().capabilities());
         RecoveryPlan {
             limit: self.recovery_limit(),
+            quorum: self.quorum(seed, nodes),
             may_extend: can.virtual_time && !self.hooks.stays_down && !self.quirks.short_recovery,
             awaits_replicas: !self.quirks.short_comparison,
             blocking: system.model.blocking.clone(),

@@ -75,6 +75,7 @@ impl Prepared {
         let is_old = self.quirks.short_recovery
             || self.quirks.short_comparison
             || self.quirks.no_silences
+            || self.quirks.waits_without_quorum
             || self.quirks.no_elections && self.only_traces_name_leaders()
             || self.quirks.no_convergence
                 && !self.workloads.read_at_each_node(Quirks::default()).is_empty()
@@ -105,6 +106,7 @@ impl Prepared {
             no_elections,
             faulted_switches,
             loose_targets,
+            peerless_faults,
             ..
         } = recorded.quirks();
         self.quirks = Quirks {
@@ -117,6 +119,7 @@ impl Prepared {
             no_elections,
             faulted_switches,
             loose_targets,
+            peerless_faults,
             ..self.quirks
         };
         if self.built.system.client.is_some() {

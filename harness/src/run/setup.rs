@@ -135,7 +135,10 @@ impl Prepared {
             ops_per_key: u64::from(self.scenario.ops_per_key),
             unknowns_per_key: u64::from(self.scenario.unknowns_per_key),
         };
-        let workload = self.workloads.begin(&settings, self.built.system.keys(), nodes)?;
+        let mut workload = self.workloads.begin(&settings, self.built.system.keys(), nodes)?;
+        if !self.quirks.acknowledged_only {
+            workload.confirm_reads();
+        }
         Ok(match &self.hooks.workload {
             Some(wrap) => Generators::new(vec![(self.scenario.workload.clone(), wrap(workload))]),
             None => workload,
@@ -232,6 +235,7 @@ impl Prepared {
         manifest.internal.catalogues = self.catalogues();
         manifest.internal.untested_parts = self.untested_parts();
         manifest.internal.silences = (!self.quirks.no_silences).then(Default::default);
+        manifest.internal.quorum = self.quorum(seed, nodes);
         manifest.internal.has_sql = self.built.system.sql().is_some();
         manifest.internal.needs_majority = self.built.system.model.needs_majority;
         manifest.internal.commit = release::commit().map(str::to_owned);

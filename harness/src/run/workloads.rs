@@ -284,8 +284,10 @@ impl Workloads {
             return false;
         }
         // An isolation level alone does not make the replicas of a register agree.
-        let must_agree =
-            self.promises.reads != Reads::Linearizable || self.has_sql && self.client_nodes > 1;
+        let is_alone = self.client_nodes == 1 && !quirks.acknowledged_only;
+        let must_agree = is_alone
+            || self.promises.reads != Reads::Linearizable
+            || self.has_sql && self.client_nodes > 1;
         chosen.appends() || must_agree && !quirks.no_convergence
     }
 
@@ -379,6 +381,9 @@ impl Workloads {
                 reads_within: None,
                 durable_within: self.durable_within(chosen, recovery_limit, quirks).map(Span),
                 unchecked_reads: (!is_enforced).then(|| self.promises.reads.to_string()),
+                may_lose_writes: chosen.transacts()
+                    && !self.has_fresh_transactions()
+                    && !self.checks_durability(chosen, quirks),
             };
 
             if chosen.transacts() {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use results::evidence::{Evidence, Omitted};
+use results::evidence::Omitted;
 use results::fault_log::read_fault_log;
 use results::timeline::Op;
 use results::{CheckVerdict, FaultOp, RunDir, RunVerdict};
@@ -45,7 +45,7 @@ fn cause(found: &Finding, examined: Examined, steps: Steps) -> Cause {
     };
 
     let cut = |text: &str| text[..text.floor_char_boundary(REASON_BYTES_MAX)].to_owned();
-    let (reason, evidence) = (&found.check.reason, Evidence::of(&found.check));
+    let (reason, evidence) = (&found.check.reason, &found.evidence);
     let record = evidence.records().first().filter(|_| found.signature.is_message());
     let text = record.and_then(|it| match it.text.is_empty() {
         true => crash_log::cause(&it.log_tail).map(|line| seen::masked(&line)),
@@ -267,7 +267,7 @@ mod tests {
                 "stall, kill-one, purge, compact",
             ),
         ] {
-            let finding = Finding::new("x", "x".into(), "", evidence);
+            let finding = Finding::of_json("x", "x".into(), "", evidence);
             assert_eq!(steps_before(&run, &[finding])[0].to_string(), steps);
         }
     }

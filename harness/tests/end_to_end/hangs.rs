@@ -31,10 +31,11 @@ pub const API: &str = "--workload api --faults none --time-limit 3s";
 pub const REGISTER: &str = "--workload read-write --faults none --time-limit 6s";
 const RESTART: &str = "restart.toml --workload api --time-limit 3s";
 
-fn scene(name: &str, build: &str) -> Option<Scene> {
+pub fn scene(name: &str, build: &str) -> Option<Scene> {
     let scene = Scene::new(&format!("hangs-{name}"));
     scene.file("shelf.c", include_str!("../fixtures/hangs/shelf.c"));
     scene.file("main.go", include_str!("../fixtures/hangs/main.go"));
+    scene.file("allocating.go", include_str!("../fixtures/allocating/main.go"));
     scene.file("shelf.toml", SYSTEM);
     scene.file("restart.toml", "faults = []\nfault = [{ kind = 'restart-graceful', at = '2s', for = '200ms', targets = ['n3'] }]");
 
@@ -158,6 +159,52 @@ fn the_first_waiter_of_a_stripped_go_program_is_named() {
     let verdict = run(&scene, &format!("{API} --nodes 1 --recovery-limit 5s"), "none", VIOLATION);
     assert_eq!(verdict["stats"]["signatures"][0], "liveness: no-progress (in main.store.compact)");
     assert_says(&verdict, "liveness", "(main.go:18)");
+
+    // The requests wait for the same lock.
+    let aliases = &check(&verdict, "liveness")["evidence"]["finding"]["aliases"];
+    assert_eq!(aliases[0], "liveness: no-progress (in main.store.ServeHTTP)");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn time_passes_beside_a_goroutine_that_allocates_while_it_polls() {
+    let Some(scene) = scene("allocating", "go build -o shelf allocating.go") else { return };
+    run(&scene, &format!("{REGISTER} --nodes 1 --wall-limit 45s"), "none", VALID);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_long_operation_timeout_does_not_hide_a_hang() {
+    let Some(scene) = shelf("timeout") else { return };
+    let without_local_reads = SYSTEM.replace("local_read =", "# local_read =");
+    scene.file("shelf.toml", without_local_reads);
+
+    let flags = "--workload read-write --faults none --time-limit 20s --op-timeout 15s --recovery-limit 60s";
+    run(&scene, flags, "deadlock", VIOLATION);
+    let history = std::fs::read_to_string(scene.path("out/latest/history.jsonl")).unwrap();
+    assert!(!history.contains("timeout: global"), "the HTTP client gave up first");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_restart_waits_for_a_node_that_nobody_has_asked() {
+    let Some(scene) = shelf("unasked") else { return };
+    let line = "run --system shelf.toml --mode lockstep --workload api --rate 15 --min-ok 10 --option trait=deadlock --out out";
+    for seed in [3, 9, 10, 12] {
+        scene.whitewater(&format!("{line} --seed {seed}")).expect(VIOLATION);
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_failed_undo_does_not_excuse_an_earlier_deadlock() {
+    let Some(scene) = shelf("undo") else { return };
+    let action = "\n[action.drain]\nrun = ['true']\nundo.http = 'PUT /kv/drained 0'";
+    scene.file("shelf.toml", SYSTEM.to_owned() + action);
+    scene.file("drain.toml", "faults = []\nfault = [{ kind = 'action-drain', at = '2s', for = '200ms', targets = ['n1'] }]");
+
+    let flags = "drain.toml --workload api --time-limit 3s --recovery-limit 20s --option victim=n1";
+    assert_says(&run(&scene, flags, "deadlock", VIOLATION), "liveness", "lock_again");
 }
 
 #[test]

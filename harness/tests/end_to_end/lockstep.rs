@@ -119,9 +119,10 @@ fn a_node_that_closes_stdout_without_exiting_breaks_the_contract() {
 
 #[test]
 #[ignore = "second tier"]
-fn a_silent_node_times_out() {
+fn a_node_that_falls_silent_at_the_same_step_twice_has_hung() {
     let scene = Scene::new("lockstep-silent");
-    let verdict = run(&scene, "silent:30", "--seed 1 --faults none").expect(UNKNOWN).json();
+    let verdict = run(&scene, "silent:30", "--seed 1 --faults none").expect(VIOLATION).json();
+    assert_eq!(verdict["stats"]["signatures"][0], "liveness: unresponsive-node (no stack)");
     let reason = check(&verdict, "node-contract")["reason"].to_string();
     assert!(reason.contains("did not answer step 30 within"), "{reason}");
     scene.wait_nothing_left();
@@ -131,7 +132,7 @@ fn a_silent_node_times_out() {
 #[ignore = "second tier"]
 fn endless_output_does_not_hang_the_run() {
     let scene = Scene::new("lockstep-floods");
-    let verdict = run(&scene, "floods:30", "--seed 1 --faults none").expect(UNKNOWN).json();
+    let verdict = run(&scene, "floods:30", "--seed 1 --faults none").json();
     let reason = check(&verdict, "node-contract")["reason"].to_string();
     // Machine load decides whether the size limit or the timeout is hit first.
     let names = ["an answer of more than 268435456 bytes to step 30", "did not answer step 30"];

@@ -66,6 +66,7 @@ mod packs;
 mod pbft;
 mod platforms;
 mod portable;
+mod progress;
 mod raft_suite;
 mod releases;
 mod replay;

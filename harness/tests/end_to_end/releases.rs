@@ -21,6 +21,7 @@ const SCHEDULES: [&[&str]; SCHEDULE as usize] = [
     &["e3a829f855fb02bc", "c7ca7a30da5d96e7", "db9beed401053068"],
     &["e3a829f855fb02bc", "c7ca7a30da5d96e7", "db9beed401053068"],
     &["e3a829f855fb02bc", "c7ca7a30da5d96e7", "db9beed401053068"],
+    &["e3a829f855fb02bc", "c7ca7a30da5d96e7", "db9beed401053068"],
 ];
 
 fn assert_unchanged(column: usize, record: &str) {

@@ -168,6 +168,23 @@ fn lists(scene: &Scene, quirk: &str) -> String {
 
 #[test]
 #[ignore = "second tier"]
+fn a_single_node_is_checked_for_lost_registers_and_draws_no_partition() {
+    if !has_python("single-node") {
+        return;
+    }
+    let scene = Scene::new("single-node");
+    let flags = format!("{} --workload rw-register --out out", lists(&scene, "none"));
+    let verdict = scene.decided(&format!("run {flags}")).expect(VALID).json();
+    assert_eq!(check(&verdict, "durability")["verdict"], "valid", "{verdict}");
+
+    let pace = "--fault-interval 20ms --fault-duration 10ms";
+    scene.whitewater(&format!("run {}", flags.replace("--faults none", pace)));
+    let faults = std::fs::read_to_string(scene.path("out/latest/faults.jsonl")).unwrap();
+    assert!(faults.contains("inject") && !faults.contains("partition"), "{faults}");
+}
+
+#[test]
+#[ignore = "second tier"]
 fn an_unread_append_is_lost_only_if_final_reads_keep_missing_it() {
     if !has_python("durability") {
         return;

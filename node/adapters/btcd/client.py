@@ -10,7 +10,7 @@ import threading
 import time
 import typing
 
-from clients import Body, refusal, serve
+from clients import OP_TIMEOUT_S, Body, refusal, serve
 
 NODES, CONFIRMATIONS, BLOCK_INTERVAL_MS = map(int, sys.argv[1:])
 # The number of blocks in a reply to `chain`.
@@ -47,7 +47,7 @@ PACE = Pace()
 
 def call(node: str, method: str, *params: object) -> typing.Any:  # noqa: ANN401
     request = {"jsonrpc": "2.0", "id": 0, "method": method, "params": params}
-    connection = http.client.HTTPSConnection(node, 18334, timeout=5, context=ANY_CERTIFICATE)
+    connection = http.client.HTTPSConnection(node, 18334, timeout=max(5, OP_TIMEOUT_S), context=ANY_CERTIFICATE)
     connection.connect()  # If this fails, nothing was sent.
     try:
         headers = {"Authorization": "Basic " + base64.b64encode(b"u:p").decode()}

@@ -7,7 +7,7 @@ import select
 import socket
 import struct
 
-from clients import REGISTER, refusal, serve
+from clients import OP_TIMEOUT_S, REGISTER, refusal, serve
 
 NO_NODE, BAD_VERSION, NODE_EXISTS = -101, -103, -110
 CREATE, GET, SET, CHILDREN = 1, 4, 5, 8
@@ -24,7 +24,7 @@ def text(value):
 class Session:
     def __init__(self, node):
         self.socket = socket.create_connection((node, 2181), timeout=1)
-        self.socket.settimeout(8)
+        self.socket.settimeout(max(8, OP_TIMEOUT_S))
         self.exchange(struct.pack(">iqiq", 0, 0, 10_000, 0) + text(bytes(16)))
 
     def exchange(self, request):

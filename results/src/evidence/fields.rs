@@ -315,6 +315,14 @@ impl Evidence {
         Evidence { operations, lines, calls, required, ..Evidence::default() }
     }
 
+    /// Removes the line numbers of the cited operations.
+    #[doc(hidden)]
+    pub fn remove_lines(&mut self) {
+        if !std::mem::take(&mut self.lines).is_empty() {
+            self.required = &["operations"];
+        }
+    }
+
     /// Appends a note to each cited operation for which `notes` has one.
     pub fn add_notes(&mut self, notes: impl IntoIterator<Item = Option<impl fmt::Display>>) {
         for ((sentence, call), note) in self.operations.iter_mut().zip(&mut self.calls).zip(notes) {

@@ -143,19 +143,29 @@ impl Subject {
 
     /// The subjects of several findings, for which the history is read together.
     pub fn all(run: &RunDir, checks: &[&Check]) -> Vec<Subject> {
-        let evidence = Vec::from_iter(checks.iter().map(|it| Evidence::of(it)));
-        let findings =
-            Vec::from_iter(checks.iter().map(|it| FindingRecord::of(it).unwrap_or_default()));
+        let decoded = checks.iter().map(|check| {
+            // The details of an assertion may name a key too.
+            let reason = format!("{} {}", check.reason, check.evidence["failures"][0]["details"]);
+            (Evidence::of(check), FindingRecord::of(check).unwrap_or_default(), reason)
+        });
+        Subject::of_findings(run, decoded.collect())
+    }
 
-        let lines = evidence.iter().flat_map(|it| &it.lines);
+    /// The same for findings that are not stored, each with its reason.
+    #[doc(hidden)]
+    pub fn of_findings(
+        run: &RunDir,
+        findings: Vec<(Evidence, FindingRecord, String)>,
+    ) -> Vec<Subject> {
+        let lines = findings.iter().flat_map(|(evidence, ..)| &evidence.lines);
         let invoked = BTreeSet::from_iter(lines.clone().filter_map(|it| it.first()));
         let ops = Op::all(run).filter(|it| invoked.contains(&it.line)).take(invoked.len());
         let ops = Vec::from_iter(ops);
-        let onsets = findings.iter().flat_map(|it| &it.onset_line);
+        let onsets = findings.iter().flat_map(|(_, finding, _)| &finding.onset_line);
         let times = line_times(run, &lines.flatten().chain(onsets).copied().collect());
 
         let (mut all, mut traced) = (Vec::new(), 0);
-        for ((check, evidence), finding) in checks.iter().zip(&evidence).zip(findings) {
+        for (evidence, finding, reason) in findings {
             let own = BTreeSet::from_iter(evidence.lines.iter().filter_map(|it| it.first()));
             let cited = Vec::from_iter(ops.iter().filter(|it| own.contains(&it.line)).cloned());
 
@@ -177,8 +187,6 @@ impl Subject {
             }
 
             let onset = onset.map_or(time, |it| it.min(time));
-            // The details of an assertion may name a key too.
-            let reason = format!("{} {}", check.reason, check.evidence["failures"][0]["details"]);
             let (revision, keys) = (evidence.revision, finding.keys);
             all.push(Subject { nodes, time, onset, cited, keys, reason, revision });
         }

@@ -22,6 +22,7 @@ use crate::tracee;
 struct Candidate {
     id: Pid,
     obstacle: Obstacle,
+    futex: Option<u64>,
     registers: Registers,
 }
 
@@ -39,6 +40,7 @@ impl Machine {
                 Some(Candidate {
                     id: it.id,
                     obstacle: it.obstacle()?,
+                    futex: it.futex(),
                     registers: it.registers().ok()?,
                 })
             }));
@@ -57,19 +59,19 @@ impl Machine {
 
 impl Candidate {
     fn task(&self, calls: &[Call]) -> Option<Task> {
-        task(self.id.as_raw().unsigned_abs().into(), self.obstacle, calls)
+        task(self.id.as_raw().unsigned_abs().into(), self.obstacle, self.futex, calls)
     }
 }
 
 /// `None` for a wait that is not for a lock.
-fn task(id: u64, obstacle: Obstacle, calls: &[Call]) -> Option<Task> {
+fn task(id: u64, obstacle: Obstacle, lock: Option<u64>, calls: &[Call]) -> Option<Task> {
     let callers = match obstacle {
         Obstacle::Lock => &calls[calls.iter().rposition(|it| it.takes_lock)? + 1..],
         _ => calls,
     };
     let own = callers.iter().filter(|it| it.is_own).cloned();
     let frames = own.map(|Call { function, file, line, .. }| hang::Frame { function, file, line });
-    Some(Task { id, is_goroutine: false, obstacle, frames: frames.collect() })
+    Some(Task { id, is_goroutine: false, obstacle, lock, frames: frames.collect() })
 }
 
 fn of_native(thread: Pid, candidates: &[Candidate]) -> Vec<Task> {
@@ -115,7 +117,8 @@ fn of_go(thread: Pid, candidates: &[Candidate]) -> Option<Vec<Task>> {
     // A goroutine moves between threads, so theirs are no ids.
     let running = running.map(|it| Task { id: 0, ..it });
     let waiting = goroutines.iter().filter_map(|it| {
-        task(it.address, if it.is_sending { Obstacle::Send } else { Obstacle::Lock }, &it.calls)
+        let obstacle = if it.is_sending { Obstacle::Send } else { Obstacle::Lock };
+        task(it.address, obstacle, it.lock, &it.calls)
     });
     Some(running.chain(waiting).map(|it| Task { is_goroutine: true, ..it }).collect())
 }

@@ -19,6 +19,11 @@ use crate::patching::vdso_image::read_image;
 use crate::tracee;
 use crate::tracee::{Stop, Until};
 
+/// Whether an instruction is in the code that replaces the vDSO.
+pub(crate) fn is_in_stubs(address: u64) -> bool {
+    (PAGE..PAGE + code().len() as u64).contains(&address)
+}
+
 /// Injects syscalls into a tracee that is stopped after exec.
 pub(crate) struct Injector {
     pub(crate) process: Pid,

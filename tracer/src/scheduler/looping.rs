@@ -13,6 +13,8 @@ use crate::time::Nanos;
 pub(crate) const POLL: u64 = 16;
 pub(crate) const TRANSFER: u64 = 4;
 pub(crate) const ASIDE: u64 = 1;
+/// The yield after a thousand clock reads, between which a thread may have computed for long.
+pub(crate) const CLOCK_YIELD: u64 = 8 * POLL;
 
 /// The weight of the syscalls between two delays. The first delay needs two rounds.
 const ROUND: u64 = 128 * POLL;

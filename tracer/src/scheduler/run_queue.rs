@@ -44,6 +44,7 @@ pub(crate) struct Scheduler {
     pub(crate) throttles_polling: bool,
     /// See [`crate::Machine::tell_waits_from_work`].
     pub(crate) tells_waits_from_work: bool,
+    pub(crate) delays_clock_loops: bool,
     threads_started: u32,
     waits: u64,
     calls: u64,

@@ -231,6 +231,15 @@ impl Thread {
         if let State::Blocked(wait) = &self.state { Some(wait.number) } else { None }
     }
 
+    /// The address of the futex on which it waits.
+    pub(crate) fn futex(&self) -> Option<u64> {
+        if let Some(Condition::Futex { address, .. }) = self.condition() {
+            Some(*address)
+        } else {
+            None
+        }
+    }
+
     /// What may keep it from going on. Any futex counts as a lock here.
     pub(crate) fn obstacle(&self) -> Option<Obstacle> {
         let is_busy =

@@ -12,9 +12,10 @@ use crate::kernel::digest::hash;
 use crate::kernel::state::Kernel;
 use crate::limits::TICK_NS;
 use crate::patching::patcher::is_patchable;
+use crate::patching::vdso::is_in_stubs;
 use crate::random::Random;
 use crate::scheduler::keys::Role;
-use crate::scheduler::looping::{ASIDE, POLL, TRANSFER};
+use crate::scheduler::looping::{ASIDE, CLOCK_YIELD, POLL, TRANSFER};
 use crate::syscalls::open_file::OpenFile;
 use crate::syscalls::poll::is_epoll;
 use crate::time::Nanos;
@@ -79,9 +80,13 @@ pub(crate) fn loop_delay(kernel: &mut Kernel, at: usize, r: &Registers) -> Optio
         && matches!(r.number(), libc::SYS_read | libc::SYS_write | libc::SYS_writev)
         && OpenFile::of(kernel, at, r.arg(0)).is_some();
 
+    let is_clock_yield = kernel.scheduler.delays_clock_loops && is_in_stubs(r.ip());
     let thread = &mut kernel.scheduler[at];
     let weight = match thread.role? {
         Role::Aside => return thread.looping.count(None, ASIDE),
+        _ if is_clock_yield && r.number() == libc::SYS_sched_yield => {
+            return thread.looping.count(None, CLOCK_YIELD);
+        }
         // Some programs close every descriptor up to a limit, which differs between machines.
         _ if r.number() == libc::SYS_close => return None,
         _ if is_file => return thread.looping.count(None, ASIDE),

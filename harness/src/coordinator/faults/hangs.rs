@@ -4,6 +4,8 @@ use results::fault_group::Group;
 
 use super::respite::disturbs;
 use super::{ActiveFault, Faults};
+use crate::coordinator::event::{Nanos, nanos};
+use crate::coordinator::limits;
 use crate::coordinator::nodes::{Nodes, Process};
 use crate::coordinator::pending_fault::PendingFault;
 use crate::coordinator::plan::Schedule;
@@ -56,6 +58,22 @@ impl Faults {
     /// Whether a drawn fault may restart a process while a node is silent. The cause of a hang may
     /// be on another node, so its targets do not matter.
     pub(super) fn may_cure_hang(&self, pending: &PendingFault) -> bool {
+        self.silent.is_some() && self.is_drawn_restart(pending)
+    }
+
+    /// Whether a due restart must wait until the roll call has reached every node.
+    pub(super) fn awaits_roll_call(&mut self, pending: &PendingFault, now: Nanos) -> bool {
+        if !self.is_drawn_restart(pending) || !pending.is_independent() {
+            return false;
+        }
+
+        let due_at = self.restart_due_at.take().unwrap_or(now);
+        let must_wait = self.has_unheard_node && pending.postponed < nanos(limits::TURN_TIMEOUT);
+        self.restart_due_at = must_wait.then_some(due_at);
+        must_wait
+    }
+
+    fn is_drawn_restart(&self, pending: &PendingFault) -> bool {
         let restarts = match pending.kind.group {
             Some(Group::Kill | Group::Restart | Group::Process | Group::Damage | Group::Disk) => {
                 true
@@ -66,6 +84,6 @@ impl Faults {
             None => true,
         };
         let is_drawn = !pending.is_scripted && matches!(self.plan.schedule, Schedule::Random);
-        self.silent.is_some() && restarts && is_drawn
+        restarts && is_drawn
     }
 }

@@ -13,7 +13,7 @@ use crate::coordinator::limits::FIRST_LOCAL_READ_ID;
 /// The request that reads a key from a node's local state.
 pub const LOCAL_READ: &str = "local-read";
 /// The timeout of one request.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A node's replica of a key.
 pub struct Replica {

@@ -188,6 +188,7 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
             ..ClientPlan::default()
         },
         recovery: RecoveryPlan {
+            quorum: None,
             awaits_replicas: true,
             blocking: Vec::new(),
             limit: seconds(20),

@@ -300,6 +300,7 @@ impl RealTime {
             }
             RealTransport::Stdio(peers) => {
                 let config = RouterConfig {
+                    limits_duplicates: true,
                     nodes: plan.nodes.clone(),
                     clients: names,
                     peers,

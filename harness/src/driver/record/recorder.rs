@@ -270,11 +270,13 @@ impl Recorder {
                     let client_log_bytes =
                         self.run_dir.client_log().metadata().ok().map(|it| it.len());
                     // These fields come from `Note::Recovery`.
-                    let Service { unmet, lagging, is_late, were_all_running, absences, .. } =
-                        std::mem::take(recorded);
+                    let Service {
+                        unmet, lagging, down, is_late, were_all_running, absences, ..
+                    } = std::mem::take(recorded);
                     *recorded = Service {
                         unmet,
                         lagging,
+                        down,
                         is_late,
                         were_all_running,
                         absences,
@@ -300,7 +302,7 @@ impl Recorder {
                 if let Some(service) = &mut manifest.internal.service {
                     (service.lagging, service.nodes) = (recovery.lagging, recovery.answers);
                     service.absences = recovery.absences;
-                    service.unmet = recovery.failures;
+                    (service.unmet, service.down) = (recovery.failures, recovery.down);
                     service.is_late = recovery.is_extended;
                     service.were_all_running = recovery.were_all_running;
                 }

@@ -7,14 +7,16 @@ use serde_json::{Value as Json, json};
 use super::anomaly_name;
 use crate::host::crash_log;
 use crate::judge::finding::{Examined, Finding, Findings};
-use crate::judge::run::replicas;
+use crate::judge::run::progress::liveness::WERE_ALL_RUNNING;
+use crate::judge::run::progress::{EXPLAINED_BY, replicas};
 use crate::judge::signature::{Signature, is_built_in, text};
-use crate::judge::{ASSERTIONS, COMMANDS, LOG_ALARMS, REPLICAS, UNEXPECTED_EXIT};
+use crate::judge::{ASSERTIONS, AVAILABILITY, COMMANDS, LOG_ALARMS, REPLICAS, UNEXPECTED_EXIT};
 
 /// The findings of a violated check, of which there is at least one.
 pub fn recover(check: &Check) -> Findings {
     let name = check.name.as_str();
-    let whole = |cause| Finding::new(name, Signature::new(name, cause), "", check.evidence.clone());
+    let whole =
+        |cause| Finding::of_json(name, Signature::new(name, cause), "", check.evidence.clone());
     let mut all = match name {
         UNEXPECTED_EXIT | LOG_ALARMS | COMMANDS => of_records(check),
         ASSERTIONS => of_assertions(check),
@@ -29,7 +31,7 @@ pub fn recover(check: &Check) -> Findings {
     all[0].check.reason.clone_from(&check.reason);
     for finding in &mut all {
         finding.check.outside_model = check.outside_model;
-        let has_repeats = omitted(&Evidence::of(&finding.check)) == Some(Omitted::Repeats);
+        let has_repeats = omitted(&finding.evidence) == Some(Omitted::Repeats);
         finding.repeats = has_repeats.then(Repeats::default);
     }
     Findings { all, examined: examined(check) }
@@ -41,6 +43,17 @@ pub fn examined(check: &Check) -> Examined {
         Some(Omitted::Findings) => Examined::Partial { rest: "the findings beyond a limit".into() },
         _ => Examined::EachKind,
     }
+}
+
+/// Earlier versions did not record what explains a lack of progress. They blamed any earlier crash,
+/// unless every node was running again.
+pub fn follows_crash(finding: &Finding, exits: &[Finding]) -> bool {
+    let Finding { signature, check, .. } = finding;
+    let end = finding.time_ns.filter(|_| check.name == AVAILABILITY).unwrap_or(u64::MAX);
+    signature.is_about_progress()
+        && check.evidence.get(EXPLAINED_BY).is_none()
+        && check.evidence[WERE_ALL_RUNNING] != true
+        && exits.iter().any(|it| it.onset_ns <= Some(end))
 }
 
 fn omitted(evidence: &Evidence) -> Option<Omitted> {
@@ -72,7 +85,8 @@ fn of_record(check: &str, json: Json) -> Finding {
     let node = node.map(|it| it.to_string()).unwrap_or_default();
     let said = crash_log::cause(&log_tail).map(|line| format!(": {line}")).unwrap_or_default();
     let ending = format!("{:.3} s into the run: {status}{said}", time.unwrap_or(0) as f64 / 1e9);
-    let finding = |signature, reason: String| Finding::new(check, signature, reason, json!([json]));
+    let finding =
+        |signature, reason: String| Finding::of_json(check, signature, &reason, json!([json]));
 
     match (check, signature.map(Signature::from)) {
         (UNEXPECTED_EXIT, Some(traced)) => {
@@ -108,7 +122,7 @@ fn of_assertions(check: &Check) -> Vec<Finding> {
         let mut evidence = check.evidence.clone();
         evidence["failures"].as_array_mut().into_iter().for_each(|it| it.swap(0, at));
         let signature = Signature::new(ASSERTIONS, text::of(&failure.message));
-        Finding::new(ASSERTIONS, signature, &check.reason, evidence)
+        Finding::of_json(ASSERTIONS, signature, &check.reason, evidence)
     };
     Evidence::of(check).failures.iter().enumerate().map(finding).collect()
 }
@@ -129,7 +143,7 @@ fn of_anomalies(check: &Check) -> Vec<Finding> {
         let refinement = Evidence::of(&own).circumstance;
         let signature =
             Signature::of_anomaly(&own.name, &anomaly_name(&own), refinement.as_deref());
-        Finding::new(&own.name, signature, own.reason, own.evidence)
+        Finding::of_json(&own.name, signature, &own.reason, own.evidence)
     };
     [first].into_iter().chain(others).map(finding).collect()
 }

@@ -34,11 +34,11 @@ impl Access {
         Access { value: value.clone(), ..*self }
     }
 
-    /// Cites an acknowledged `write` or `append`.
-    pub fn cite_write(&self, f: &str, key: &Value) -> Citation {
+    /// Cites a `write` or `append`.
+    pub fn cite_write(&self, f: &str, key: &Value, outcome: &str) -> Citation {
         let mut call = Call::new(f, Some(key), &self.value);
-        call.outcome = Some("ok".to_owned());
-        self.cite(&format!("{f} {} to {key} -> ok", self.value), call)
+        call.outcome = Some(outcome.to_owned());
+        self.cite(&format!("{f} {} to {key} -> {outcome}", self.value), call)
     }
 
     pub fn cite_read(&self, key: &Value, node: Option<&str>) -> Citation {

@@ -38,6 +38,6 @@ pub fn disagree(mut judged: HistoryJudged, strict: &str, lenient: &str) -> Histo
          for {lenient}, but for {strict}: {}",
         found.reason
     );
-    judged.checks = vec![Check::new(&found.name, CheckVerdict::Unknown, reason)];
+    judged.checks = vec![Check::new(&found.name, CheckVerdict::Unknown, reason).into()];
     judged
 }

@@ -4,9 +4,10 @@ use results::{Check, CheckVerdict};
 
 use super::findings;
 use super::tally::Tally;
+use crate::judge::finding::Checked;
 
 /// Withdraws verdicts that skipped operations could overturn, and reports what is missing.
-pub fn qualify(checks: &mut Vec<Check>, tally: &Tally) {
+pub fn qualify(checks: &mut Vec<Checked>, tally: &Tally) {
     if tally.skipped > 0 {
         let name = checks.first().map(|check| check.name.clone()).unwrap_or_default();
         let mut withdrawn = Check { name, ..findings::of_other_processes(tally.skipped) };
@@ -17,7 +18,7 @@ pub fn qualify(checks: &mut Vec<Check>, tally: &Tally) {
         if let Some(found) = checks.iter().find(|it| it.verdict == CheckVerdict::Violation) {
             withdrawn.reason += &format!(", and may explain this: {}", found.reason);
         }
-        *checks = vec![withdrawn];
+        *checks = vec![withdrawn.into()];
     }
     if let Some(line) = tally.torn_line {
         add_not_covered(
@@ -35,9 +36,9 @@ pub fn qualify(checks: &mut Vec<Check>, tally: &Tally) {
     }
 }
 
-fn add_not_covered(checks: &mut Vec<Check>, limit: &str) {
+fn add_not_covered(checks: &mut Vec<Checked>, limit: &str) {
     match checks.iter_mut().find(|check| check.name == Check::NOT_COVERED) {
         Some(known) => known.reason += &format!("; {limit}"),
-        None => checks.extend(Check::not_covered(&[limit.to_owned()])),
+        None => checks.extend(Check::not_covered(&[limit.to_owned()]).map(Checked::from)),
     }
 }

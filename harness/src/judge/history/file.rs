@@ -8,9 +8,10 @@ use checker::transactions::{Level, Requirement};
 use checker::value::Value;
 use checker::workload_checkers::CheckerKind;
 use results::history::HistorySource;
-use results::{Check, CheckVerdict, Overall, RunVerdict};
+use results::{Check, CheckVerdict, RunVerdict};
 
 use super::findings::Entries;
+use super::findings::Extent;
 use super::model::Model;
 use super::object::initial_value;
 use super::quiescence::QuiescentReads;
@@ -20,6 +21,7 @@ use super::{
     ambiguous_model, coverage, durability, events, maelstrom, merge, message_stream, object,
     revisioned, split, workload_checks, workload_detection,
 };
+use crate::judge::finding::Checked;
 use crate::judge::watch::Watch;
 use crate::judge::{
     CheckerChoice, HistoryJudged, HistoryRules, Init, JudgeError, Options, add_duration,
@@ -34,32 +36,37 @@ pub fn history_file(
     rules: &HistoryRules,
     options: Options,
 ) -> Result<RunVerdict, JudgeError> {
+    Ok(judge(source, rules, options)?.into_verdict(source))
+}
+
+/// The same, with typed results.
+pub(in crate::judge) fn judge(
+    source: &HistorySource,
+    rules: &HistoryRules,
+    options: Options,
+) -> Result<HistoryJudged, JudgeError> {
     let watch = Watch::start(options.limits.unwrap_or_default(), options.at_once);
     let source = &source.with_late_replies()?.peeked(&watch.for_reader())?;
-    let verdict = judge_source(source, rules, options, &watch)?;
+    let judged = judge_source(source, rules, options, &watch)?;
 
     // The check may have used up its budget.
     let watch = Watch::start(options.limits.unwrap_or_default(), options.at_once);
-    if verdict.verdict != Overall::Violation || !source.may_end_within_a_value(&watch.for_reader())
-    {
-        return Ok(verdict);
+    if !judged.is_violated() || !source.may_end_within_a_value(&watch.for_reader()) {
+        return Ok(judged);
     }
 
     // A violation counts only if it does not depend on a value that may be incomplete.
     let shorter = source.filtered(&watch.for_reader(), |line| line.ends_with(b"\n"))?;
     let mut rest = judge_source(&shorter, rules, options, &watch)?;
-    if rest.verdict == Overall::Violation {
-        return Ok(verdict);
+    if rest.is_violated() {
+        return Ok(judged);
     }
 
     let reason =
         "only the last line shows a violation, but it has no newline, so its value may be cut off";
     let doubt = Check::new("completed", CheckVerdict::Unknown, reason);
-    rest.checks.push(doubt.with_advice("If the line is complete, end it with a newline."));
-    Ok(RunVerdict {
-        stats: rest.stats,
-        ..RunVerdict::new(&rest.subject, rest.checks, rest.harness_failures)
-    })
+    rest.checks.push(doubt.with_advice("If the line is complete, end it with a newline.").into());
+    Ok(rest)
 }
 
 fn judge_source(
@@ -67,7 +74,7 @@ fn judge_source(
     rules: &HistoryRules,
     options: Options,
     watch: &Arc<Watch>,
-) -> Result<RunVerdict, JudgeError> {
+) -> Result<HistoryJudged, JudgeError> {
     let rules = &revisioned::select(source, rules, watch);
     let (init, level) = (rules.init.as_ref(), rules.level);
     let Options { verify, every_key, .. } = options;
@@ -76,18 +83,15 @@ fn judge_source(
         Some(model) => file.judge_with(model)?,
         None => match maelstrom::Test::of(source, watch) {
             Some(maelstrom::Test { aborted: Some(reason), .. }) => {
-                let checks = vec![Check::new("activity", CheckVerdict::Unknown, reason)];
-                return Ok(RunVerdict::new(
-                    &source.name().display().to_string(),
-                    checks,
-                    Vec::new(),
-                ));
+                let checks = vec![Check::new("activity", CheckVerdict::Unknown, reason).into()];
+                let (failures, tally, stats) = Default::default();
+                return Ok(HistoryJudged { checks, failures, tally, extent: Extent::Whole, stats });
             }
             Some(test) => file.judge_maelstrom_test(&test)?,
             None => file.judge_workloads()?,
         },
     };
-    Ok(conclude(source, rules, judged, watch))
+    Ok(conclude(rules, judged, watch))
 }
 
 /// A violation already decides a file's verdict, so the search for more is brief: it takes this
@@ -187,7 +191,7 @@ impl HistoryFile<'_> {
             judged = ambiguous_model::disagree(judged, "--init null", "--init 0");
         }
 
-        judged.checks.extend(test.activity(self.source, self.watch));
+        judged.checks.extend(test.activity(self.source, self.watch).map(Checked::from));
         Ok(judged)
     }
 
@@ -295,7 +299,7 @@ impl HistoryFile<'_> {
         if let Some(hint) = initial_value::hint(&request, &found, self.watch) {
             checks[0].reason += &format!("; {hint}");
         }
-        checks.extend(Check::not_covered(&found.not_covered()));
+        checks.extend(Check::not_covered(&found.not_covered()).map(Checked::from));
 
         let mut stats = found.stats();
         if found.verdict.is_some() {
@@ -386,19 +390,14 @@ impl HistoryFile<'_> {
     }
 }
 
-/// Adds the checks that apply to every model, and builds the verdict.
-fn conclude(
-    source: &HistorySource,
-    rules: &HistoryRules,
-    judged: HistoryJudged,
-    watch: &Watch,
-) -> RunVerdict {
-    let HistoryJudged { mut checks, failures, tally, stats, .. } = judged;
+/// Adds the checks that apply to every model.
+fn conclude(rules: &HistoryRules, judged: HistoryJudged, watch: &Watch) -> HistoryJudged {
+    let HistoryJudged { mut checks, tally, mut stats, .. } = judged;
     coverage::qualify(&mut checks, &tally);
     let (ok, invoked) = (tally.ok, tally.invoked);
     if let Some(min_ok) = rules.min_ok.filter(|min_ok| ok < *min_ok) {
         let reason = format!("{ok} operations succeeded, fewer than the {min_ok} of --min-ok");
-        checks.push(Check::new("activity", CheckVerdict::Unknown, reason));
+        checks.push(Check::new("activity", CheckVerdict::Unknown, reason).into());
     } else if ok == 0 && invoked > 0 && checks[0].verdict == CheckVerdict::Valid {
         let reason = &checks[0].reason;
         checks[0].reason =
@@ -406,15 +405,13 @@ fn conclude(
     }
     if tally.is_truncated {
         let reason = "the compressed file is truncated: only its readable prefix was checked";
-        checks.push(Check::new("completed", CheckVerdict::Unknown, reason));
+        checks.push(Check::new("completed", CheckVerdict::Unknown, reason).into());
     } else if let Some(line) = tally.torn_line.filter(|_| invoked == 0) {
         // A damaged first record also hides the format of those that follow.
         let reason =
             format!("the record at line {line} is not closed, and no operation precedes it");
-        checks.push(Check::new("completed", CheckVerdict::Unknown, reason));
+        checks.push(Check::new("completed", CheckVerdict::Unknown, reason).into());
     }
-    let mut verdict = RunVerdict::new(&source.name().display().to_string(), checks, failures);
-    verdict.stats = stats;
-    add_duration(&mut verdict, watch.began().elapsed());
-    verdict
+    add_duration(&mut stats, watch.began().elapsed());
+    HistoryJudged { checks, stats, ..judged }
 }

@@ -1,12 +1,12 @@
 //! Merges the findings of a history's workloads.
 
-use results::{Check, CheckVerdict};
+use results::CheckVerdict;
 use serde_json::Map;
 
 use super::findings::Extent;
 use super::tally::Tally;
 use crate::judge::HistoryJudged;
-use crate::judge::finding::{Examined, Findings};
+use crate::judge::finding::{Checked, Examined, Findings};
 
 /// Merges the parts. Checks with the same name become one check with the worst verdict, whose
 /// reason names the workloads with that verdict.
@@ -16,7 +16,7 @@ pub fn merge(parts: Vec<(String, HistoryJudged)>) -> HistoryJudged {
         return parts.remove(0).1;
     }
 
-    let mut by_name: Vec<Vec<Check>> = Vec::new();
+    let mut by_name: Vec<Vec<Checked>> = Vec::new();
     let (mut failures, mut stats) = (Vec::new(), Map::new());
     let (mut tally, mut extent) = (Tally::default(), Extent::Whole);
     for (workload, part) in parts {
@@ -53,8 +53,12 @@ pub fn merge(parts: Vec<(String, HistoryJudged)>) -> HistoryJudged {
 
 /// One check for these results of it on several histories: all their findings, or else the first
 /// result with the worst verdict.
-pub fn worst(same: &[Check]) -> Option<Check> {
-    let Some(mut found) = same.iter().filter_map(Findings::of).reduce(Findings::and) else {
+pub fn worst(same: &[Checked]) -> Option<Checked> {
+    let violated = same.iter().filter_map(|it| match it {
+        Checked::Violated(found) => Some(found.clone()),
+        Checked::Unviolated(_) => None,
+    });
+    let Some(mut found) = violated.reduce(Findings::and) else {
         return same.iter().rev().max_by_key(|it| severity(it.verdict)).cloned();
     };
 
@@ -63,7 +67,7 @@ pub fn worst(same: &[Check]) -> Option<Check> {
         found.examined =
             Examined::Partial { rest: format!("an undecided history ({})", open.reason) };
     }
-    found.sorted_by_line().into_check()
+    found.sorted_by_line().violated()
 }
 
 pub fn severity(verdict: CheckVerdict) -> u8 {
@@ -79,10 +83,11 @@ pub fn severity(verdict: CheckVerdict) -> u8 {
 mod tests {
     use super::*;
     use crate::judge::finding::Finding;
+    use results::Check;
 
     fn part(verdict: CheckVerdict, reason: &str) -> HistoryJudged {
         HistoryJudged {
-            checks: vec![Check::new("linearizable", verdict, reason)],
+            checks: vec![Check::new("linearizable", verdict, reason).into()],
             failures: Vec::new(),
             stats: Map::new(),
             tally: Tally { invoked: 3, ok: 2, ..Tally::default() },
@@ -114,7 +119,7 @@ mod tests {
             let evidence = serde_json::json!({ "anomaly": anomaly, "lines": [[line]] });
             let found = Finding::of_anomaly("linearizable", anomaly, evidence.into());
             HistoryJudged {
-                checks: vec![found.into_check(Examined::Whole)],
+                checks: vec![found.alone(Examined::Whole)],
                 ..part(CheckVerdict::Valid, "")
             }
         };
@@ -122,7 +127,7 @@ mod tests {
         for third in [CheckVerdict::Valid, CheckVerdict::Unknown] {
             let parts = [violated("lost-write", 9), violated("stale-read", 4), part(third, "")];
             let all = merge(parts.map(|it| ("w".to_owned(), it)).into());
-            let Findings { all, examined } = Findings::of(&all.checks[0]).unwrap();
+            let Findings { all, examined } = Findings::of(&all.checks[0].clone().store()).unwrap();
             assert_eq!(
                 Vec::from_iter(all.iter().map(|it| it.signature.cause())),
                 ["stale-read", "lost-write"]

@@ -13,7 +13,7 @@ use super::findings::Extent;
 use super::quiescence::QuiescentReads;
 use super::revisioned::abridged;
 use super::tally::Origin;
-use crate::judge::finding::{Examined, Finding, Findings};
+use crate::judge::finding::{Checked, Examined, Finding, Findings};
 use crate::judge::watch::{Ended, Watch};
 use crate::judge::{HistoryJudged, Init, JudgeError};
 use crate::words::plural;
@@ -38,7 +38,7 @@ pub fn judge(
     stats.insert("model".to_owned(), NAME.into());
     let checks = if let Extent::UpTo { line } = extent {
         let unread = Check::new(NAME, CheckVerdict::Unknown, format!("after line {line}"));
-        vec![watch.ended().unwrap_or(Ended::Time).explain(unread)]
+        vec![watch.ended().unwrap_or(Ended::Time).explain(unread).into()]
     } else {
         let is_complete = !tally.is_truncated
             && tally.torn_line.is_none()
@@ -50,12 +50,15 @@ pub fn judge(
             let streams = plural(judgement.unscanned as u64, "stream");
             format!("losses after the last read of {streams} without a final `scan`")
         });
-        [check(&judgement)].into_iter().chain(Check::not_covered(unscanned.as_slice())).collect()
+        [check(&judgement)]
+            .into_iter()
+            .chain(Check::not_covered(unscanned.as_slice()).map(Checked::from))
+            .collect()
     };
     Ok(HistoryJudged { checks, failures: Vec::new(), tally, extent, stats })
 }
 
-fn check(judgement: &Judgement) -> Check {
+fn check(judgement: &Judgement) -> Checked {
     let Judgement { violations, doubt, streams, messages, .. } = judgement;
     let examined = match &judgement.unrelated_doubt {
         Some(doubt) => {
@@ -65,16 +68,16 @@ fn check(judgement: &Judgement) -> Check {
     };
 
     let findings = Findings { all: violations.iter().map(finding).collect(), examined };
-    match (findings.into_check(), doubt) {
-        (Some(check), _) => check,
-        (_, Some(doubt)) => Check::new(NAME, CheckVerdict::Unknown, abridged(doubt)),
+    let unviolated = match doubt {
+        Some(doubt) => Check::new(NAME, CheckVerdict::Unknown, abridged(doubt)),
         _ if *messages == 0 => Check::new(NAME, CheckVerdict::Unknown, "no message was stored"),
         _ => {
             let messages = plural(*messages as u64, "message");
             let reason = format!("{messages} in {}", plural(*streams as u64, "stream"));
             Check::new(NAME, CheckVerdict::Valid, reason)
         }
-    }
+    };
+    findings.violated().unwrap_or(unviolated.into())
 }
 
 fn finding(violation: &Violation) -> Finding {

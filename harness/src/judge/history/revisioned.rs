@@ -18,7 +18,7 @@ use super::events::{self, EventSink};
 use super::findings::{self, Extent};
 use super::model::Model;
 use super::tally::Origin;
-use crate::judge::finding::{Examined, Finding, Findings};
+use crate::judge::finding::{Checked, Examined, Finding, Findings};
 use crate::judge::signature::Signature;
 use crate::judge::watch::{Ended, Watch};
 use crate::judge::{CheckerChoice, HistoryJudged, HistoryRules, Init, JudgeError};
@@ -97,9 +97,9 @@ pub fn judge(
     stats.insert("model".to_owned(), NAME.into());
     let mut not_covered = Vec::new();
     let check = if let Extent::UpTo { line } = extent {
-        watch.ended().unwrap_or(Ended::Time).explain(unknown(format!("after line {line}")))
+        watch.ended().unwrap_or(Ended::Time).explain(unknown(format!("after line {line}"))).into()
     } else if tally.invoked == 0 && tally.skipped > 0 {
-        findings::of_other_processes(tally.skipped)
+        findings::of_other_processes(tally.skipped).into()
     } else {
         let history = builder.finish();
         let budget = Budget { should_stop: &|| watch.should_stop(), bytes_max: watch.bytes_max() };
@@ -109,14 +109,15 @@ pub fn judge(
         // A truncated event log is still a prefix of the history. A truncated etcd report is not in
         // time order, so it may lack any write.
         let lacks_writes = !is_in_line_order && (tally.is_truncated || tally.torn_line.is_some());
-        let check = match all_findings(&judgement, &history, source, origin).into_check() {
+        let check = match all_findings(&judgement, &history, source, origin).violated() {
             Some(_) if lacks_writes => unknown(
                 "responses contradict each other, but a file is truncated: the missing \
                  operations may explain them"
                     .to_owned(),
-            ),
+            )
+            .into(),
             Some(check) => check,
-            None => without_violation(&judgement, tally.invoked, watch),
+            None => without_violation(&judgement, tally.invoked, watch).into(),
         };
 
         not_covered = listed(&judgement);
@@ -129,10 +130,10 @@ pub fn judge(
 
     let mut checks = vec![check];
     not_covered.extend(init.map(|_| "--init (the revisions define the initial state)".to_owned()));
-    checks.extend(Check::not_covered(&not_covered));
+    checks.extend(Check::not_covered(&not_covered).map(Checked::from));
     if verify {
         let reason = format!("{NAME} has no independent verifier");
-        checks.push(Check::new("verified", CheckVerdict::Skipped, reason));
+        checks.push(Check::new("verified", CheckVerdict::Skipped, reason).into());
     }
     Ok(HistoryJudged { checks, failures: Vec::new(), tally, extent, stats })
 }

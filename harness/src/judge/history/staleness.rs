@@ -19,7 +19,7 @@ use results::{Check, CheckVerdict, Span};
 use super::accesses::{self, Access, Servers, Step, at, key_name, steps};
 use super::transactions::Kind;
 use crate::judge::JudgeError;
-use crate::judge::finding::{Examined, Finding, Findings};
+use crate::judge::finding::{Checked, Examined, Finding, Findings};
 use crate::judge::watch::Watch;
 use crate::time::nanos;
 
@@ -70,7 +70,7 @@ pub fn check(
     kind: Kind,
     bound: Duration,
     watch: &Arc<Watch>,
-) -> Result<Vec<Check>, JudgeError> {
+) -> Result<Vec<Checked>, JudgeError> {
     let (has_lists, bound_ns) = (kind != Kind::Registers, nanos(bound));
     let mut keys = Keys { has_lists, bound_ns, by_key: BTreeMap::new(), tested: 0 };
     let stopped = accesses::scan(NAME, source, watch, |event, it| keys.observe(event, it))?;
@@ -94,17 +94,17 @@ pub fn check(
                 Examined::EachKey { unexamined: stale.iter().map(|(_, it)| it.later_reads).sum() }
             }
         };
-        return Ok(Vec::from_iter(Findings { all: all.collect(), examined }.into_check()));
+        return Ok(Vec::from_iter(Findings { all: all.collect(), examined }.violated()));
     }
     if let Some(check) = stopped {
-        return Ok(vec![check]);
+        return Ok(vec![check.into()]);
     }
     if keys.tested == 0 {
         let limit = format!("the staleness bound of {bound}: no read followed a write that late");
-        return Ok(Vec::from_iter(Check::not_covered(&[limit])));
+        return Ok(Vec::from_iter(Check::not_covered(&[limit]).map(Checked::from)));
     }
     let reason = format!("{} reads reflect the writes that were older than {bound}", keys.tested);
-    Ok(vec![Check::new(NAME, CheckVerdict::Valid, reason)])
+    Ok(vec![Check::new(NAME, CheckVerdict::Valid, reason).into()])
 }
 
 impl Keys {
@@ -226,12 +226,15 @@ impl StaleRead {
 
         let mut cited = match is_list {
             true => {
-                vec![missed.cite_write("append", key), read.cite_element(key, node, &missed.value)]
+                vec![
+                    missed.cite_write("append", key, "ok"),
+                    read.cite_element(key, node, &missed.value),
+                ]
             }
-            false => vec![missed.cite_write("write", key), read.cite_read(key, node)],
+            false => vec![missed.cite_write("write", key, "ok"), read.cite_read(key, node)],
         };
         if let Some([source, witness]) = proof {
-            cited.extend([source.cite_write("write", key), witness.cite_read(key, None)]);
+            cited.extend([source.cite_write("write", key, "ok"), witness.cite_read(key, None)]);
             cited.sort_by_key(|(_, lines, _)| lines[0]);
             reason += " If the two writes took effect against their real-time order, the other read is stale instead.";
         }

@@ -16,7 +16,7 @@ use results::{Check, CheckVerdict, HarnessFailure};
 use super::events::{self, EventSink};
 use super::findings::Extent;
 use super::tally::Origin;
-use crate::judge::finding::{self, Examined, Findings};
+use crate::judge::finding::{self, Checked, Examined, Findings};
 use crate::judge::signature::Signature;
 use crate::judge::watch::{Ended, Watch};
 use crate::judge::{HistoryJudged, Init, JudgeError};
@@ -133,17 +133,17 @@ pub fn judge(
     }
 
     let check = |one: &Assessment| {
-        let otherwise =
-            || with_waived(without_findings(&one.judgement, extent, watch.ended()), &one.waived);
-        findings(one, extent).into_check().unwrap_or_else(otherwise)
+        findings(one, extent).violated().unwrap_or_else(|| {
+            with_waived(without_findings(&one.judgement, extent, watch.ended()), &one.waived).into()
+        })
     };
-    let mut checks: Vec<Check> = assessed.iter().map(check).collect();
-    checks.extend(Check::not_covered(&limits(&assessed, requirement, &initial)));
+    let mut checks: Vec<Checked> = assessed.iter().map(check).collect();
+    checks.extend(Check::not_covered(&limits(&assessed, requirement, &initial)).map(Checked::from));
 
     let mut failures = Vec::new();
     if verify {
         match verified(&assessed) {
-            Ok(second) => checks.push(second),
+            Ok(second) => checks.push(second.into()),
             Err(failure) => failures.push(failure),
         }
     }
@@ -237,7 +237,7 @@ fn findings(assessment: &Assessment, extent: Extent) -> Findings {
     let mut all = Vec::from_iter(assessment.violations.iter().map(|it| finding_of(it, assessment)));
     if let Some(first) = all.first_mut() {
         // Scripts may expect the list even if it is empty.
-        first.check.add_evidence(|it| it.others = Some(Vec::new()));
+        first.evidence.others = Some(Vec::new());
     }
     Findings { all, examined }
 }

@@ -15,7 +15,7 @@ use super::findings::{self, Extent};
 use super::quiescence::QuiescentReads;
 use super::tally::Origin;
 use crate::judge::compat::released_name;
-use crate::judge::finding::{Examined, Finding, Findings};
+use crate::judge::finding::{Checked, Examined, Finding, Findings};
 use crate::judge::signature::Signature;
 use crate::judge::watch::{Ended, Watch};
 use crate::judge::{HistoryJudged, Init, JudgeError};
@@ -72,22 +72,25 @@ pub fn judge(
         conclusion.doubt = Some(format!("data is missing, but {why}"));
     }
 
-    let violated = findings_of(question, &conclusion, extent).into_check();
-    let check = match (violated, conclusion.answer, extent) {
-        (Some(violated), ..) => violated,
+    let violated = findings_of(question, &conclusion, extent).violated();
+    let unviolated = match (conclusion.answer, extent) {
         _ if tally.invoked == 0 && tally.skipped > 0 => findings::of_other_processes(tally.skipped),
         // The unread events could change the result.
-        (.., Extent::UpTo { line }) => {
+        (_, Extent::UpTo { line }) => {
             let ended = watch.ended().unwrap_or(Ended::Time);
             ended.explain(check(CheckVerdict::Unknown, format!("after line {line}")))
         }
-        (_, CheckOutcome::Holds(what), _) => check(CheckVerdict::Valid, what),
+        (CheckOutcome::Holds(what), _) => check(CheckVerdict::Valid, what),
         _ => check(CheckVerdict::Unknown, conclusion.doubt.unwrap_or_default()),
     };
 
     let mut stats = tally.stats();
     stats.insert("model".to_owned(), question.name().into());
-    let checks = [check].into_iter().chain(Check::not_covered(&conclusion.not_covered)).collect();
+    let check = violated.unwrap_or(unviolated.into());
+    let checks = [check]
+        .into_iter()
+        .chain(Check::not_covered(&conclusion.not_covered).map(Checked::from))
+        .collect();
     Ok(HistoryJudged { checks, failures: Vec::new(), tally, extent, stats })
 }
 

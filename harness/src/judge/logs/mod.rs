@@ -108,7 +108,7 @@ impl Logs {
 },
         })?;
         self.pictures.get_or_init(|| pictures);
-        super::add_duration(&mut verdict, watch.began().elapsed());
+        super::add_duration(&mut verdict.stats, watch.began().elapsed());
         Ok(verdict)
     }
 }

@@ -18,7 +18,8 @@ use super::library::{self, Group};
 use super::limits::Limits;
 use super::replay::Replay;
 use super::{Excuses, invariants};
-use crate::judge::finding::{Finding, Findings};
+use crate::judge::finding::{Checked, Finding, Findings, verdict};
+use crate::judge::history::merge::severity;
 use crate::judge::run::violations::{examined, finding, unviolated};
 
 /// The stats that count state lines and clusters, and list the clusters with a violation.
@@ -246,7 +247,7 @@ impl Judge<'_> {
         }
 
         let known = &mut self.checks[invariant as usize];
-        if known.as_ref().is_none_or(|it| severity(it) < severity(&check)) {
+        if known.as_ref().is_none_or(|it| severity(it.verdict) < severity(check.verdict)) {
             *known = Some(check);
         }
     }
@@ -268,7 +269,7 @@ impl Judge<'_> {
         let to_do = to_do.map(str::to_owned);
         let evidence = update!(Evidence { events: sentences, to_do, ..Evidence::default() });
         let found = finding(invariant.name(), &violation, evidence);
-        self.pictures.push(update!(Picture { finding: Some(found.check.clone()), ..picture }));
+        self.pictures.push(update!(Picture { finding: Some(found.clone().store()), ..picture }));
         self.findings[invariant as usize].push(found);
         Ok(())
     }
@@ -290,7 +291,11 @@ impl Judge<'_> {
         for ((all, extent), check) in self.findings.into_iter().zip(self.extents).zip(self.checks) {
             // Unusable lines and unjudged clusters may hide any violation.
             let extent = if self.problems.is_empty() { extent } else { Extent::Partial };
-            checks.extend(Findings { all, examined: examined(extent) }.into_check().or(check));
+            checks.extend(
+                Findings { all, examined: examined(extent) }
+                    .violated()
+                    .or(check.map(Checked::from)),
+            );
         }
 
         let of_paper = checks.get(..=Invariant::StateMachineSafety as usize).unwrap_or_default();
@@ -318,12 +323,11 @@ impl Judge<'_> {
             check.add_evidence(|it| {
                 it.to_do = Some(format!("See \"{section}\" in docs/reference/commands.md."))
             });
-            checks.push(check);
+            checks.push(check.into());
         }
-        checks.extend(Check::not_covered(&limits));
+        checks.extend(Check::not_covered(&limits).map(Checked::from));
 
-        let mut verdict =
-            RunVerdict::new(&self.files[0].path.display().to_string(), checks, Vec::new());
+        let mut verdict = verdict(&self.files[0].path.display().to_string(), checks, Vec::new());
         verdict.stats.insert(VIOLATED.to_owned(), self.violated.into());
         verdict
     }
@@ -338,16 +342,7 @@ fn violations(name: &str, all: &[Judgement]) -> RunVerdict {
             .iter()
             .map(|it| finding(invariant.name(), it, Evidence::default()))
             .collect();
-        checks.extend(Findings { all, examined: examined(judged.extent) }.into_check());
+        checks.extend(Findings { all, examined: examined(judged.extent) }.violated());
     }
-    RunVerdict::new(name, checks, Vec::new())
-}
-
-fn severity(check: &Check) -> u8 {
-    match check.verdict {
-        CheckVerdict::Skipped => 0,
-        CheckVerdict::Valid => 1,
-        CheckVerdict::Unknown => 2,
-        CheckVerdict::Violation => 3,
-    }
+    verdict(name, checks, Vec::new())
 }

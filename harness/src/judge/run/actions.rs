@@ -4,10 +4,10 @@ use results::manifest::UnexpectedExit;
 use results::{Check, CheckVerdict};
 
 use super::assertions::ASSERTIONS;
-use super::liveness::LIVENESS;
+use super::progress::liveness::LIVENESS;
 use super::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
 use crate::host::crash_log;
-use crate::judge::finding::Findings;
+use crate::judge::finding::{Checked, Examined, Finding};
 use crate::manifest::{Manifest, Unrestored};
 
 const ADVICE: &str =
@@ -19,7 +19,7 @@ fn unrestored(manifest: &Manifest) -> Option<&Unrestored> {
 
 /// Makes the violations that follow such an action undecided. No action excuses a crash, or a failed
 /// assertion of the product.
-pub fn excuse(manifest: &Manifest, checks: &mut [Check]) {
+pub fn excuse(manifest: &Manifest, checks: &mut [Checked]) {
     let Some(Unrestored { since, why }) = unrestored(manifest) else { return };
     let is_orderly = |it: &UnexpectedExit| {
         it.time >= *since
@@ -27,35 +27,42 @@ pub fn excuse(manifest: &Manifest, checks: &mut [Check]) {
             && !crash_log::shows_defect(&it.log_tail)
     };
     let has_child_crashed = manifest.internal.child_crashes.iter().any(|it| it.excuse.is_none());
-    let may_follow = |check: &Check| match check.name.as_str() {
+    let may_follow = |found: &Finding| match found.check.name.as_str() {
         LOG_ALARMS | ASSERTIONS => false,
-        LIVENESS if manifest.has_hung_before(*since) => false,
         UNEXPECTED_EXIT if has_child_crashed => false,
         UNEXPECTED_EXIT => !manifest.exits.is_empty() && manifest.exits.iter().all(is_orderly),
-        _ => {
-            let mut all = Findings::of(check).into_iter().flat_map(|it| it.all);
-            all.all(|it| it.time_ns.is_none_or(|time| time >= *since))
-        }
+        LIVENESS if !found.evidence.implied => !manifest
+            .hung_before(*since)
+            .any(|it| found.nodes.is_empty() || found.nodes.contains(it)),
+        _ => found.time_ns.is_none_or(|time| time >= *since),
     };
 
     let not_undone = manifest.internal.actions.as_ref().and_then(|it| it.not_undone.as_ref());
     for check in checks {
-        let reason = match (check.verdict, not_undone) {
-            (CheckVerdict::Violation, _) if may_follow(check) => {
+        let reason = match (&mut *check, not_undone) {
+            (Checked::Violated(found), _) if found.all.iter().all(may_follow) => {
                 format!("{why}, which may explain this: {}", check.reason)
             }
+            (Checked::Violated(found), _) => {
+                if found.all.extract_if(.., |it| may_follow(it)).count() > 0 {
+                    found.examined = Examined::Partial { rest: format!("the time after {why}") };
+                }
+                continue;
+            }
             // The others may serve, but nothing shows that its node can return.
-            (CheckVerdict::Valid | CheckVerdict::Skipped, Some(why)) if check.name == LIVENESS => {
+            (Checked::Unviolated(own), Some(why))
+                if own.name == LIVENESS && own.verdict != CheckVerdict::Unknown =>
+            {
                 why.clone()
             }
             _ => continue,
         };
-        *check = Check::new(&check.name, CheckVerdict::Unknown, reason).with_advice(ADVICE);
+        *check = Check::new(&check.name, CheckVerdict::Unknown, reason).with_advice(ADVICE).into();
     }
 }
 
 /// If no action succeeded, a vacuous run says why.
-pub fn explain_vacuity(manifest: &Manifest, checks: &mut [Check]) {
+pub fn explain_vacuity(manifest: &Manifest, checks: &mut [Checked]) {
     let tried = manifest.internal.actions.iter().flat_map(|it| &it.tried);
     let errors =
         tried.map(|(name, error)| Some(format!("; action `{name}` failed ({})", error.as_ref()?)));

@@ -19,7 +19,7 @@ use serde_json::json;
 use super::integrity::FileDamage;
 use super::run_checks::LOG_ALARMS;
 use crate::host::crash_log::{self, Race};
-use crate::judge::finding::{Examined, Finding, Findings};
+use crate::judge::finding::{Checked, Examined, Finding, Findings};
 use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
 use crate::system::test_commands::ENTRYPOINT;
@@ -81,7 +81,8 @@ impl Alarm {
         Finding {
             aliases: self.aliases.clone(),
             repeats: self.has_repeats.then(Repeats::default),
-            ..Finding::new(LOG_ALARMS, self.signature.clone(), reason, json!([self]))
+            ..Finding::of_record(LOG_ALARMS, self.signature.clone(), reason, json!([self]))
+                .at(Some(&self.node), self.time)
         }
     }
 }
@@ -190,7 +191,7 @@ impl Collector {
 
 /// Scans the logs of the correct nodes, and the output of the tests' entrypoint. `None` if the
 /// system file has no `alarms`, nothing reported a race, and the entrypoint did not panic.
-pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<Check> {
+pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<Checked> {
     let alarms = |text: &str| {
         manifest.alarms.iter().find_map(|alarm| text.find(alarm)).or_else(|| Race::start(text))
     };
@@ -224,10 +225,10 @@ pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<C
         }
         None => Examined::Whole,
     };
-    let violated = Findings { all: findings(run, logs), examined }.into_check();
+    let violated = Findings { all: findings(run, logs), examined }.violated();
     Some(violated.unwrap_or_else(|| match unread {
-        Some(why) => Check::new(LOG_ALARMS, CheckVerdict::Unknown, why),
-        None => Check::new(LOG_ALARMS, CheckVerdict::Valid, ""),
+        Some(why) => Check::new(LOG_ALARMS, CheckVerdict::Unknown, why).into(),
+        None => Check::new(LOG_ALARMS, CheckVerdict::Valid, "").into(),
     }))
 }
 
@@ -358,7 +359,7 @@ mod tests {
         if let Some(log) = log {
             std::fs::write(run.node_log(&manifest.nodes[0]), log).unwrap();
         }
-        check(&run, &manifest, &FileDamage::of(&run, &manifest)).unwrap()
+        check(&run, &manifest, &FileDamage::of(&run, &manifest)).unwrap().store()
     }
 
     #[test]

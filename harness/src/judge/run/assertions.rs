@@ -8,7 +8,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::integrity::FileDamage;
-use crate::judge::finding::{Examined, Finding, Findings};
+use crate::judge::finding::{Checked, Examined, Finding, Findings};
 use crate::judge::signature::{Signature, text};
 use crate::manifest::{Declaration, Manifest};
 use crate::words::plural;
@@ -61,14 +61,14 @@ pub fn declare(run: &results::RunDir, manifest: &Manifest, scanned: &mut Scanned
 }
 
 /// `None` if the run has no source of assertions.
-pub fn check(scanned: &Scanned, damage: &FileDamage) -> Option<Check> {
+pub fn check(scanned: &Scanned, damage: &FileDamage) -> Option<Checked> {
     if !scanned.has_assertions {
         return None;
     }
-    let check = |verdict, reason: &str| Check::new(ASSERTIONS, verdict, reason);
+    let check = |verdict, reason: &str| Check::new(ASSERTIONS, verdict, reason).into();
     let lost = || scanned.files.iter().find_map(|path| damage.of_file(path));
     let gap = scanned.gap.as_deref().or_else(lost);
-    if let Some(violated) = findings(scanned, gap).into_check() {
+    if let Some(violated) = findings(scanned, gap).violated() {
         return Some(violated);
     }
 
@@ -93,7 +93,9 @@ fn findings(scanned: &Scanned, gap: Option<&str>) -> Findings {
     for (at, failure) in failures.iter().enumerate() {
         let failures = if at == 0 { &failures[..] } else { std::slice::from_ref(failure) };
         let signature = Signature::new(ASSERTIONS, text::of(&failure.assertion.message));
-        let finding = Finding::new(ASSERTIONS, signature, &reason, json!(Details { failures }));
+        let finding =
+            Finding::of_record(ASSERTIONS, signature, reason.clone(), json!(Details { failures }))
+                .at(Some(&failure.node), failure.time);
         all.push(match headline(failure) {
             Some(headline) => finding.with_headline(&headline),
             None => finding,

@@ -10,7 +10,6 @@ use checker::transactions::{Isolation, Requirement};
 use checker::value::Value;
 use results::assertions::Assertions;
 use results::coverage::Scanned;
-use results::evidence::Evidence;
 use results::history::{HistoryReader, HistorySource};
 use results::manifest::RunOutcome;
 use results::{Check, CheckVerdict, RunDir, RunVerdict};
@@ -18,12 +17,12 @@ use serde_json::json;
 
 use super::activity::Activity;
 use crate::host::crash_log;
-use crate::judge::finding::{Examined, Finding, Findings};
-use crate::judge::history::merge;
+use crate::judge::finding::{Checked, Examined, Finding, Findings};
 use crate::judge::history::tally::Tally;
+use crate::judge::history::{file, merge};
 use crate::judge::signature::{OTHER, Signature};
 use crate::judge::subjects::{Discovery, Subject};
-use crate::judge::{HistoryRules, Init, Options, history_file};
+use crate::judge::{HistoryJudged, HistoryRules, Init, Options};
 use crate::manifest::{CommandFailure, CommandResults, HistoryModel, Manifest};
 use crate::programs::runner::{DIRECTORY, HISTORY};
 use crate::system::test_commands::ENTRYPOINT;
@@ -61,11 +60,12 @@ fn finding(failure: &CommandFailure) -> Finding {
     let CommandFailure { time, name, status, log_tail, .. } = failure;
     let record = json!({ "time": time, "message": name, "status": status, "log_tail": log_tail });
     let signature = Signature::new(COMMANDS, format!("{name}, {status}"));
-    Finding::new(COMMANDS, signature, describe(failure), json!([record]))
+    Finding::of_record(COMMANDS, signature, describe(failure), json!([record]))
+        .at(None, Some(*time))
 }
 
 /// The check `commands`.
-pub fn exits(results: &CommandResults) -> Check {
+pub fn exits(results: &CommandResults) -> Checked {
     let with = |verdict| results.failures.iter().filter(move |it| it.verdict == verdict);
     let undecided = with(CheckVerdict::Unknown).next();
     let examined = match undecided {
@@ -76,23 +76,25 @@ pub fn exits(results: &CommandResults) -> Check {
         None => Examined::EachKind,
     };
     let found = Findings { all: with(CheckVerdict::Violation).map(finding).collect(), examined };
-    if let Some(violated) = found.into_check() {
+    if let Some(violated) = found.violated() {
         return violated;
     }
     if let Some(failure) = undecided {
-        return Check::new(COMMANDS, CheckVerdict::Unknown, describe(failure)).with_advice(
-            "Its output is in `whitewater logs`. Raise `commands.timeout` for a slow command, \
+        return Check::new(COMMANDS, CheckVerdict::Unknown, describe(failure))
+            .with_advice(
+                "Its output is in `whitewater logs`. Raise `commands.timeout` for a slow command, \
              or list this outcome in `commands.violations`.",
-        );
+            )
+            .into();
     }
 
     let ran = results.invocations.iter().map(|(name, count)| format!("{name} ({count})"));
     let ran = format!("ran {}", ran.collect::<Vec<_>>().join(", "));
     match results.can_fail {
-        true => Check::new(COMMANDS, CheckVerdict::Valid, ran),
+        true => Check::new(COMMANDS, CheckVerdict::Valid, ran).into(),
         false => {
             let reason = format!("no exit code is a violation (`commands.violations`); {ran}");
-            Check::new(COMMANDS, CheckVerdict::Skipped, reason)
+            Check::new(COMMANDS, CheckVerdict::Skipped, reason).into()
         }
     }
 }
@@ -154,6 +156,15 @@ pub fn histories(
     manifest: &Manifest,
     options: Options,
 ) -> Result<Vec<(HistorySource, RunVerdict)>, String> {
+    let all = judge_histories(run, manifest, options)?.into_iter();
+    Ok(all.map(|(source, judged)| (source.clone(), judged.into_verdict(&source))).collect())
+}
+
+fn judge_histories(
+    run: &RunDir,
+    manifest: &Manifest,
+    options: Options,
+) -> Result<Vec<(HistorySource, HistoryJudged)>, String> {
     let (model, path) =
         (&manifest.internal.history_model, run.path().join(DIRECTORY).join(HISTORY));
     if !path.exists() {
@@ -166,27 +177,27 @@ pub fn histories(
     limits.time /= sources.len().max(1) as u32;
     let mut all = Vec::new();
     for source in sources {
-        let verdict = history_file(&source, &rules, Options { limits: Some(limits), ..options });
+        let verdict = file::judge(&source, &rules, Options { limits: Some(limits), ..options });
         all.push((source, verdict.map_err(|error| error.to_string())?));
     }
     Ok(all)
 }
 
 /// The worst result of each check of these histories.
-pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> Vec<Check> {
-    let unknown = |why: String| Check::new(HISTORY, CheckVerdict::Unknown, why);
+pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> Vec<Checked> {
+    let unknown = |why: String| Checked::from(Check::new(HISTORY, CheckVerdict::Unknown, why));
     let options = Options { every_key: true, ..options };
     let mut checks = Vec::new();
-    for (source, verdict) in histories(run, manifest, options).unwrap_or_else(|why| {
+    for (source, verdict) in judge_histories(run, manifest, options).unwrap_or_else(|why| {
         checks.push(unknown(why));
         Vec::new()
     }) {
         let name = source.name().strip_prefix(run.path()).unwrap_or(source.name()).display();
-        checks.extend(verdict.harness_failures.into_iter().map(|it| unknown(it.reason)));
+        checks.extend(verdict.failures.into_iter().map(|it| unknown(it.reason)));
 
         let doubts = Doubts::of(manifest, &source);
         for mut check in verdict.checks {
-            let Some(mut found) = Findings::of(&check) else {
+            let Checked::Violated(mut found) = check else {
                 check.reason += &format!(" (in {name})");
                 checks.push(check);
                 continue;
@@ -202,7 +213,7 @@ pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> Ve
             }
 
             found.all.iter_mut().for_each(unlink);
-            checks.extend(found.into_check());
+            checks.extend(found.violated());
         }
     }
 
@@ -214,7 +225,7 @@ pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> Ve
 /// look them up in the run's own history.
 fn unlink(finding: &mut Finding) {
     (finding.operations, finding.onset_line) = (Vec::new(), None);
-    finding.check.evidence.as_object_mut().map(|it| it.remove("lines"));
+    finding.evidence.remove_lines();
 }
 
 /// Whether every command ran to its end, and so recorded all its operations.
@@ -291,7 +302,7 @@ impl Doubts {
             // An unrecorded write of any value could explain a read, unless the killed command began
             // after the counterexample.
             "linearizable" => {
-                let cited = Evidence::of(&finding.check);
+                let cited = &finding.evidence;
                 let last_line = cited.lines.iter().flatten().max();
                 last_line.is_none_or(|it| it > lines) && !lost.contains(&cited.key)
             }

@@ -3,13 +3,14 @@
 //! A violation is a message whose authentication tag was valid under the harness's own key, so it
 //! cannot be a false alarm.
 
+use results::evidence::Evidence;
 use results::fault_log::{FaultCounters, FaultEvidence};
 use results::{Check, CheckVerdict, FaultEvent, RunDir};
 use serde::Serialize;
 use serde_json::json;
 
 use super::integrity::FileDamage;
-use crate::judge::finding::{Examined, Finding};
+use crate::judge::finding::{Checked, Examined, Finding};
 use crate::nemesis::mitm;
 use crate::words::plural;
 
@@ -23,13 +24,13 @@ struct Details<'a> {
 }
 
 /// The check, if the run had the fault.
-pub fn check(run: &RunDir, faults: &[FaultEvent], damage: &FileDamage) -> Option<Check> {
+pub fn check(run: &RunDir, faults: &[FaultEvent], damage: &FileDamage) -> Option<Checked> {
     let mut check = judge(faults)?;
     damage.require(&run.faults(), &mut check);
     Some(check)
 }
 
-fn judge(faults: &[FaultEvent]) -> Option<Check> {
+fn judge(faults: &[FaultEvent]) -> Option<Checked> {
     let events = || faults.iter().filter(|event| event.fault == mitm::KIND.name);
     events().next()?;
 
@@ -48,20 +49,19 @@ fn judge(faults: &[FaultEvent]) -> Option<Check> {
             let read = plural(sum(|it| it.messages_decrypted), "message");
             let reason = format!("mitm substituted {substituted}, and decrypted {read}");
             let times = || events().filter(|it| it.id == fault).map(|it| it.time);
-            let mut found =
-                Finding::new(NAME, NAME.into(), reason, json!(Details { fault, plaintext }));
-            found
-                .check
-                .add_evidence(|it| (it.onset_ns, it.seen_ns) = (times().min(), times().max()));
-            found.into_check(Examined::EachKind)
+            let (onset_ns, seen_ns) = (times().min(), times().max());
+            let evidence = update!(Evidence { onset_ns, seen_ns, ..Evidence::default() });
+            let found = Finding::of_anomaly(NAME, reason, evidence);
+            found.with_details(json!(Details { fault, plaintext })).alone(Examined::EachKind)
         }
         None if refused > 0 => {
             let reason = format!("mitm substituted {substituted}, and nodes refused {refused}");
-            Check::new(NAME, CheckVerdict::Valid, reason)
+            Check::new(NAME, CheckVerdict::Valid, reason).into()
         }
         // The fault had no effect, which `vacuity` reports.
         None => {
             Check::new(NAME, CheckVerdict::Skipped, "no node used or refused a substituted key")
+                .into()
         }
     })
 }

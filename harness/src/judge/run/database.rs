@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use results::RunDir;
 use results::calls::ApiCalls;
 use results::evidence::Evidence;
-use results::timeline::Subject;
 
-use crate::judge::finding::Finding;
+use crate::judge::finding::{Finding, subjects};
 use crate::manifest::Manifest;
 use crate::system::sql::Statement;
 use crate::words::truncate;
@@ -30,18 +29,17 @@ pub fn server_version(run: &RunDir, manifest: &Manifest) -> Option<String> {
 
 /// Adds its node to each transaction of a counterexample.
 pub fn name_nodes(run: &RunDir, findings: &mut [Finding]) {
-    let has_transactions = |it: &&mut Finding| Evidence::of(&it.check).holds.is_some();
+    let has_transactions = |it: &&mut Finding| it.evidence.holds.is_some();
     let findings = Vec::from_iter(findings.iter_mut().filter(has_transactions));
-    let subjects = Subject::all(run, &Vec::from_iter(findings.iter().map(|it| &it.check)));
+    let subjects = subjects(run, &findings);
 
     for (finding, subject) in findings.into_iter().zip(subjects) {
-        let Evidence { mut operations, lines, .. } = Evidence::of(&finding.check);
+        let Evidence { operations, lines, .. } = &mut finding.evidence;
         for (sentence, lines) in operations.iter_mut().zip(lines) {
             let op = subject.cited.iter().find(|it| lines.first() == Some(&it.line));
             sentence.extend(
                 op.and_then(|it| it.completed["node"].as_str()).map(|it| format!(" at {it}")),
             );
         }
-        finding.check.add_evidence(|it| it.operations = operations);
     }
 }

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use super::run_checks::UNEXPECTED_EXIT;
 use crate::host::crash_log;
-use crate::judge::finding::{Examined, Finding, Findings};
+use crate::judge::finding::{Checked, Examined, Finding, Findings};
 use crate::judge::signature::Signature;
 use crate::manifest::{ChildCrash, Manifest};
 
@@ -59,11 +59,12 @@ impl Exit {
             Some(traced) => (traced.clone(), vec![by_log]),
             None => (by_log, Vec::new()),
         };
-        Finding { aliases, ..Finding::new(UNEXPECTED_EXIT, signature, reason, json!([self])) }
+        let found = Finding::of_record(UNEXPECTED_EXIT, signature, reason, json!([self]));
+        Finding { aliases, ..found.at(Some(node), Some(*time)) }
     }
 }
 
-pub fn check(manifest: &Manifest) -> Check {
+pub fn check(manifest: &Manifest) -> Checked {
     let of_nodes = manifest.exits.iter().map(|exit| Exit::of_node(manifest, exit));
     let of_children = manifest.internal.child_crashes.iter().map(Exit::of_child);
     let mut exits =
@@ -72,7 +73,7 @@ pub fn check(manifest: &Manifest) -> Check {
 
     let found =
         Findings { all: exits.iter().map(Exit::finding).collect(), examined: Examined::Whole };
-    found.into_check().unwrap_or_else(|| Check::new(UNEXPECTED_EXIT, CheckVerdict::Valid, ""))
+    found.violated().unwrap_or_else(|| Check::new(UNEXPECTED_EXIT, CheckVerdict::Valid, "").into())
 }
 
 /// A sentence for each crash of a child process that is no finding.

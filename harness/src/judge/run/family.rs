@@ -8,9 +8,9 @@ use results::evidence::Evidence;
 use results::{Check, CheckVerdict, RunDir, trace_file};
 
 use super::activity::Activity;
-use super::liveness::is_settled;
+use super::progress::wait::is_settled;
 use super::violations::{examined, finding, unviolated};
-use crate::judge::finding::Findings;
+use crate::judge::finding::{Checked, Findings};
 use crate::manifest::Manifest;
 
 /// The checks of a family other than Raft. `None` if the traces turn out to be Raft's.
@@ -20,9 +20,9 @@ pub fn checks(
     activity: &Activity,
     family: &'static Family,
     should_stop: &dyn Fn() -> bool,
-) -> Option<Vec<Check>> {
+) -> Option<Vec<Checked>> {
     let uniform = |verdict, reason: &str| {
-        family.properties().map(|it| Check::new(it.name, verdict, reason)).collect()
+        family.properties().map(|it| Check::new(it.name, verdict, reason).into()).collect()
     };
     if !manifest.traces {
         return Some(uniform(CheckVerdict::Skipped, "the nodes do not trace"));
@@ -45,7 +45,9 @@ pub fn checks(
             let reason = "the nodes had too little time to converge: the run was cut short, or the \
                           machine was overloaded";
             match check.verdict {
-                CheckVerdict::Violation => Check::new(property.name, CheckVerdict::Unknown, reason),
+                CheckVerdict::Violation => {
+                    Check::new(property.name, CheckVerdict::Unknown, reason).into()
+                }
                 _ => check,
             }
         }
@@ -55,10 +57,10 @@ pub fn checks(
     let heads = traces.correct().filter_map(|events| Some(&events.last()?.head));
     let last_events = Vec::from_iter(heads.map(|head| (head.node.clone(), head.t_ns)));
     let untraced = activity.untraced_writes(&last_events).filter(|_| has_shared);
-    Some(checks.chain(Check::not_covered(untraced.as_slice())).collect())
+    Some(checks.chain(Check::not_covered(untraced.as_slice()).map(Checked::from)).collect())
 }
 
-fn judge(property: &Property, traces: &Traces) -> Check {
+fn judge(property: &Property, traces: &Traces) -> Checked {
     let Judgement { outcome, violations, extent, .. } = property.examine(traces);
     let all = violations.iter().map(|violation| {
         let mut evidence =
@@ -70,7 +72,7 @@ fn judge(property: &Property, traces: &Traces) -> Check {
     });
 
     let found = Findings { all: all.collect(), examined: examined(extent) };
-    found.into_check().unwrap_or_else(|| unviolated(property.name, &outcome))
+    found.violated().unwrap_or_else(|| unviolated(property.name, &outcome).into())
 }
 
 /// The checks that all families share, for a Raft run. Each is implied by some of Raft's invariants
@@ -79,25 +81,26 @@ fn judge(property: &Property, traces: &Traces) -> Check {
 pub fn shared_by_raft(
     run: &RunDir,
     manifest: &Manifest,
-    invariants: &[Check],
+    invariants: &[Checked],
     should_stop: &dyn Fn() -> bool,
-) -> Vec<Check> {
+) -> Vec<Checked> {
     let traces = LazyCell::new(|| {
         let traces = trace_file::read_family(run, manifest, &raft::FAMILY, should_stop).ok();
         traces.filter(|it| manifest.traces && it.setting().supply.events.is_none())
     });
     let one = |property: &Property| {
-        let is_premise = |it: &&Check| raft::premises(property).iter().any(|p| p.name() == it.name);
+        let is_premise =
+            |it: &&Checked| raft::premises(property).iter().any(|p| p.name() == it.name);
         let mut premises = invariants.iter().filter(is_premise);
         let is_violated = premises.clone().any(|it| it.verdict == CheckVerdict::Violation);
         if is_violated && let Some(traces) = &*traces {
             return judge(property, traces);
         }
         match premises.find(|it| it.verdict != CheckVerdict::Valid) {
-            None => Check::new(property.name, CheckVerdict::Valid, ""),
+            None => Check::new(property.name, CheckVerdict::Valid, "").into(),
             Some(open) => {
                 let why = format!("it follows from `{}`, which is not `valid`", open.name);
-                Check::new(property.name, CheckVerdict::Skipped, why)
+                Check::new(property.name, CheckVerdict::Skipped, why).into()
             }
         }
     };
@@ -122,7 +125,7 @@ mod tests {
             (Invariant::Monotonicity, [Valid, Valid, Skipped]),
         ] {
             let invariants = Invariant::ALL.map(|it| {
-                Check::new(it.name(), if it == violated { Violation } else { Valid }, "")
+                Check::new(it.name(), if it == violated { Violation } else { Valid }, "").into()
             });
             let checks = shared_by_raft(&run, &manifest, &invariants, &|| false);
             assert_eq!(Vec::from_iter(checks.iter().map(|it| it.verdict)), expected);

@@ -10,7 +10,7 @@ use results::gst::{Period, STAT};
 use results::{FaultEvent, FaultOp, RunDir};
 use serde_json::{Value as Json, json};
 
-use super::availability::Line;
+use super::progress::availability::Line;
 use crate::nemesis::adversary::KIND;
 
 /// The entry for `stats`, if the adversary held any message.

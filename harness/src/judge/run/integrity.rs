@@ -10,6 +10,7 @@ use results::manifest::RunOutcome;
 use results::{Check, CheckVerdict, RunDir};
 use serde::Deserialize;
 
+use crate::judge::finding::Checked;
 use crate::manifest::{Manifest, Start};
 use crate::nemesis::episode;
 
@@ -73,12 +74,11 @@ impl FileDamage {
     /// Like [`Self::require`], for the checks of the history. A violation stands only if the
     /// history is a prefix: if a write is missing from the middle, a correct read looks like a
     /// violation.
-    pub fn require_history(&self, path: &Path, checks: &mut [Check]) {
+    pub fn require_history(&self, path: &Path, checks: &mut [Checked]) {
         let has_gap = self.of_file(path).is_some() && has_gap(path);
         for check in checks {
             if has_gap {
-                let why = "history.jsonl has a gap";
-                *check = Check::new(&check.name, CheckVerdict::Unknown, why);
+                check.doubt("history.jsonl has a gap");
             }
             self.require(path, check);
         }

@@ -4,7 +4,6 @@ mod actions;
 mod activity;
 pub(super) mod alarms;
 pub(super) mod assertions;
-pub(super) mod availability;
 pub(super) mod commands;
 mod confidentiality;
 pub(super) mod context;
@@ -15,18 +14,17 @@ pub(super) mod family;
 mod fault_effects;
 mod gst;
 pub(super) mod integrity;
-pub(super) mod liveness;
 mod log_join;
 mod messages;
 mod ok_fraction;
 pub(super) mod outside_files;
 pub(super) mod parts;
 mod power_loss;
+pub(super) mod progress;
 pub(super) mod regression;
 pub(super) mod replicas;
 pub(super) mod run_checks;
 mod samples;
-mod stacks;
 mod states;
 mod tested;
 pub(super) mod traces;
@@ -39,7 +37,7 @@ use std::time::Instant;
 
 use checker::history::History;
 use checker::model::ModelKind;
-use checker::transactions::Requirement;
+use checker::transactions::{Level, Requirement};
 use checker::verdict::Verdict;
 use results::coverage::{self, Scanned};
 use results::evidence::Evidence;
@@ -50,7 +48,7 @@ use results::{BudgetLimits, Check, CheckVerdict, FaultEvent, HarnessFailure, Run
 use serde_json::Value as Json;
 
 use super::causes::causes;
-use super::finding::{self, Findings};
+use super::finding::{self, Checked};
 use super::history::durability::{self, Deadline};
 use super::history::findings::{Entries, Extent};
 use super::history::model::Model;
@@ -66,6 +64,7 @@ use crate::programs;
 use activity::Activity;
 use disruption::Disruption;
 use integrity::FileDamage;
+use progress::availability;
 use tested::{Records, Tested};
 
 const GUESSED_LEADER: &str = "faults on the leader, which was only guessed (needs `observer.library`, a log pattern for `leader`, or `status`)";
@@ -121,7 +120,7 @@ pub fn run_dir(run: &RunDir, options: Options) -> Result<RunVerdict, JudgeError>
 
     let mut verdict = judge.conclude(found);
     judge.add_stats(&scanned, timing, &mut verdict);
-    add_duration(&mut verdict, began.elapsed());
+    add_duration(&mut verdict.stats, began.elapsed());
     Ok(verdict)
 }
 
@@ -159,7 +158,7 @@ struct RunJudge<'a> {
 
 #[derive(Default)]
 struct Collected {
-    checks: Vec<Check>,
+    checks: Vec<Checked>,
     failures: Vec<HarnessFailure>,
     stats: serde_json::Map<String, Json>,
     /// Why the clients achieved too little, if they did.
@@ -174,7 +173,7 @@ impl RunJudge<'_> {
         let fault_times = under_faults::times(manifest, faults);
         let lost_history = damage.of_file(&run.history());
         // A truncated history may lack the final reads.
-        let is_settled = liveness::is_settled(manifest) && lost_history.is_none();
+        let is_settled = progress::wait::is_settled(manifest) && lost_history.is_none();
         let mut records =
             Records { manifest, faults, activity, history: None, are_nodes_silent: false };
 
@@ -220,10 +219,12 @@ impl RunJudge<'_> {
             // The harness was stopped before it created the history.
             Err(_) if manifest.outcome == RunOutcome::Running && !run.history().exists() => {
                 let reason = "there is no history";
-                checks.push(Check::new("linearizable", CheckVerdict::Unknown, reason));
+                checks.push(Check::new("linearizable", CheckVerdict::Unknown, reason).into());
             }
             Err(error) => match lost_history {
-                Some(why) => checks.push(Check::new("linearizable", CheckVerdict::Unknown, why)),
+                Some(why) => {
+                    checks.push(Check::new("linearizable", CheckVerdict::Unknown, why).into())
+                }
                 // The harness wrote this history, so an unreadable one is a harness failure.
                 None => failures.push(HarnessFailure {
                     during: "judging the run's history".to_owned(),
@@ -232,7 +233,7 @@ impl RunJudge<'_> {
             },
         }
 
-        checks.extend(run_checks::untested(manifest));
+        checks.extend(run_checks::untested(manifest).into_iter().map(Checked::from));
         tested::judge(&records)
     }
 
@@ -248,11 +249,11 @@ impl RunJudge<'_> {
         timing
     }
 
-    fn list_not_covered(&self, tested: &Tested, scanned: &Scanned, checks: &mut Vec<Check>) {
+    fn list_not_covered(&self, tested: &Tested, scanned: &Scanned, checks: &mut Vec<Checked>) {
         let uncovered = checks.extract_if(.., |check| check.name == Check::NOT_COVERED);
-        let mut uncovered: Vec<String> = uncovered.map(|check| check.reason).collect();
+        let mut uncovered: Vec<String> = uncovered.map(|check| check.reason.clone()).collect();
         uncovered.extend_from_slice(&tested.not_covered);
-        uncovered.extend(parts::of(self.manifest).iter().filter_map(Part::not_covered));
+        uncovered.extend(parts::of(self.manifest).iter().flat_map(Part::not_covered));
         uncovered.extend(self.manifest.internal.guessed_leader.then(|| GUESSED_LEADER.to_owned()));
         uncovered.extend_from_slice(&self.manifest.internal.untested_parts);
         uncovered.extend(
@@ -269,7 +270,7 @@ impl RunJudge<'_> {
         uncovered.extend(availability::not_covered(self.manifest));
         uncovered.extend(assertions::not_covered(scanned));
         uncovered.extend(integrity::damaged_side_files(self.run));
-        checks.extend(Check::not_covered(&uncovered));
+        checks.extend(Check::not_covered(&uncovered).map(Checked::from));
     }
 
     /// Adds the remaining checks, in the order of the report.
@@ -282,21 +283,32 @@ impl RunJudge<'_> {
         }
 
         checks.push(exits::check(manifest));
-        checks.push(tested.liveness);
-        checks.extend(availability::check(run, manifest, faults, damage));
+        let (outages, replicas) = (
+            availability::report(run, manifest, faults, damage),
+            progress::replicas::report(run, manifest),
+        );
+        let reports = [Some(tested.liveness), outages, replicas].into_iter().flatten().collect();
+        let mut progress = progress::judge(run, manifest, reports, checks);
+        let replicas = progress.pop_if(|it| it.name == replicas::REPLICAS);
+        checks.extend(progress);
         checks.extend(confidentiality::check(run, faults, damage));
-        checks.extend(replicas::check(manifest, checks));
-        checks.extend(states::check(manifest, checks));
-        checks.extend(upgrade::check(manifest, faults));
+        checks.extend(replicas);
+        checks.extend(upgrade::check(manifest, faults).map(Checked::from));
         checks.extend(alarms::check(run, manifest, damage));
-        checks.extend(regression::check(&manifest.scenario, faults, found.idle.take()));
-        checks.push(run_checks::node_contract(manifest));
-        checks.push(damage.add_to(run_checks::completed(manifest)));
+        checks.extend(
+            regression::check(&manifest.scenario, faults, found.idle.take()).map(Checked::from),
+        );
+        checks.push(run_checks::node_contract(manifest).into());
+        let mut completed = damage.add_to(run_checks::completed(manifest));
+        if completed.verdict == CheckVerdict::Unknown {
+            progress::stacks::explain_stop(manifest, &mut completed);
+        }
+        checks.push(completed.into());
 
         if let Some(mut vacuity) = tested.vacuity {
             damage.require(&run.history(), &mut vacuity);
             damage.require(&run.faults(), &mut vacuity);
-            checks.push(vacuity);
+            checks.push(vacuity.into());
         }
     }
 
@@ -310,13 +322,12 @@ impl RunJudge<'_> {
         caveats.extend(manifest.passing_timeouts());
         caveats.extend(run_checks::unclear_outputs(manifest, false));
         caveats.extend(manifest.internal.commands.iter().flat_map(|it| it.notes.clone()));
-        stacks::explain(manifest, &mut checks);
         locate(run, manifest, &mut checks);
         actions::excuse(manifest, &mut checks);
         actions::explain_vacuity(manifest, &mut checks);
         mark_outside_model(manifest, &mut checks);
 
-        let mut verdict = RunVerdict::new(run.id(), checks, failures);
+        let mut verdict = finding::verdict(run.id(), checks, failures);
         verdict.stats = stats;
         if !caveats.is_empty() {
             verdict.stats.insert(RunVerdict::CAVEATS.to_owned(), caveats.into());
@@ -443,6 +454,7 @@ fn judge_histories(
                     judged.checks.extend(durability::of_transactions(
                         &source,
                         kind,
+                        !part.level(run)?.implies(Level::ReadCommitted.into()),
                         deadline,
                         node_reads,
                         &watch(),
@@ -558,20 +570,17 @@ fn entries(run: &RunDir, manifest: &Manifest, judged: &Judged) -> Entries {
 }
 
 /// Gives each finding its times and nodes.
-fn locate(run: &RunDir, manifest: &Manifest, checks: &mut [Check]) {
+fn locate(run: &RunDir, manifest: &Manifest, checks: &mut [Checked]) {
     for check in checks {
-        if let Some(mut found) = Findings::of(check) {
-            finding::locate(run, &mut found.all);
-            if manifest.nodes.len() > 1 {
-                database::name_nodes(run, &mut found.all);
-            }
-            found.into_check().into_iter().for_each(|it| *check = it);
+        finding::locate(run, check.findings_mut());
+        if manifest.nodes.len() > 1 {
+            database::name_nodes(run, check.findings_mut());
         }
     }
 }
 
 /// Marks the findings of a run whose faults exceeded the system's fault model.
-fn mark_outside_model(manifest: &Manifest, checks: &mut [Check]) {
+fn mark_outside_model(manifest: &Manifest, checks: &mut [Checked]) {
     if manifest.outside_model.is_empty() {
         return;
     }
@@ -669,7 +678,7 @@ mod tests {
         let outside_model = vec!["promises.faults".to_owned()];
         let manifest =
             update!(Manifest { outside_model, outcome: RunOutcome::Completed, ..manifest() });
-        let mut checks = [Check::new("liveness", CheckVerdict::Unknown, "")];
+        let mut checks = [Check::new("liveness", CheckVerdict::Unknown, "").into()];
         mark_outside_model(&manifest, &mut checks);
         assert!(Evidence::of(&checks[0]).to_do.unwrap().contains("fault model"));
     }

@@ -8,6 +8,7 @@ use results::{Check, CheckVerdict};
 use serde::Serialize;
 use serde_json::json;
 
+use crate::judge::finding::Checked;
 use crate::manifest::{Access, Manifest, OutsideFile};
 
 /// The check's name.
@@ -26,17 +27,17 @@ struct Details {
 ///
 /// If a node read data left by an earlier run, the run had an initial state that no check knows of,
 /// so all violations become `unknown`. Otherwise they stand.
-pub fn judge(manifest: &Manifest, checks: &mut Vec<Check>) -> Vec<String> {
+pub fn judge(manifest: &Manifest, checks: &mut Vec<Checked>) -> Vec<String> {
     let all = manifest.internal.outside_files.clone();
     let (writes, reads): (Vec<_>, Vec<_>) =
         all.into_iter().partition(|it| it.access == Access::Write);
     let mut caveats = Vec::from_iter(describe(&writes));
     let Some(reason) = describe(&reads) else { return caveats };
-    let is_violated = |check: &Check| check.verdict == CheckVerdict::Violation;
+    let is_violated = |check: &Checked| check.verdict == CheckVerdict::Violation;
     if reads.iter().any(|it| it.access == Access::ReadLeftover) {
         for check in checks.iter_mut().filter(|it| is_violated(it)) {
             let reason = format!("data from before the run may explain this: {}", check.reason);
-            *check = Check::new(&check.name, CheckVerdict::Unknown, reason);
+            check.doubt(reason);
         }
     }
     // The report of a violation omits undecided checks such as this one, so repeat the reason as a
@@ -45,7 +46,7 @@ pub fn judge(manifest: &Manifest, checks: &mut Vec<Check>) -> Vec<String> {
     let advice = "Keep each node's state in {data_dir}. If a file is no part of that state, or is \
                  shared on purpose, list it in `outside_paths` of the system file.";
     let check = Check::new(NAME, CheckVerdict::Unknown, reason);
-    checks.push(check.with_evidence(json!(Details { reads })).with_advice(advice));
+    checks.push(check.with_evidence(json!(Details { reads })).with_advice(advice).into());
     caveats
 }
 
@@ -84,7 +85,8 @@ mod tests {
             let mut manifest = crate::testing::manifest();
             let file = OutsideFile { node: "n2".into(), path: "/srv/db".into(), access };
             manifest.internal.outside_files = vec![file];
-            let mut checks = vec![Check::new("linearizable", CheckVerdict::Violation, "stale")];
+            let mut checks =
+                vec![Check::new("linearizable", CheckVerdict::Violation, "stale").into()];
             let caveats = judge(&manifest, &mut checks);
             (checks.iter().map(|it| it.verdict).collect::<Vec<_>>(), caveats.concat())
         };

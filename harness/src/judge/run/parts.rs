@@ -10,14 +10,14 @@ use std::time::Duration;
 use checker::history::{HistoryBuilder, Operation};
 use checker::transactions::{Isolation, UnknownLevel};
 use results::history::{HistoryReader, HistorySource, open_with_late_replies};
-use results::{Check, Error, RunDir};
+use results::{Error, RunDir};
 use serde::Deserialize;
 use serde_json::Value as Json;
 
 use crate::host::suspensions;
 use crate::judge::JudgeError;
 use crate::judge::compat;
-use crate::judge::finding::{Examined, Finding};
+use crate::judge::finding::{Checked, Examined, Finding};
 use crate::judge::history::checker_choice::CheckerChoice;
 use crate::judge::signature::{Signature, is_built_in, text};
 use crate::manifest::Manifest;
@@ -55,6 +55,7 @@ impl Part {
             && self.reads_within.is_none()
             && self.durable_within.is_none()
             && self.unchecked_reads.is_none()
+            && !self.may_lose_writes
     }
 
     /// The staleness bound, extended by the harness's suspensions: if the whole machine was paused,
@@ -63,13 +64,25 @@ impl Part {
         Some(self.reads_within?.0 + Duration::from_nanos(suspensions::of(manifest).run_ns))
     }
 
-    /// The promise on reads that the part's checks do not cover.
-    pub fn not_covered(&self) -> Option<String> {
-        let promise = match self.unchecked_reads.as_ref()?.parse() {
-            Ok(Reads::Within(bound)) => format!("the staleness bound of {bound}"),
-            _ => "the convergence of each node's reads".to_owned(),
-        };
-        Some(format!("{promise}, which is not applied to the workload {}", self.workload))
+    /// The promises that the part's checks do not cover.
+    pub fn not_covered(&self) -> Vec<String> {
+        let mut promises = Vec::new();
+        match self.unchecked_reads.as_ref().map(|it| it.parse()) {
+            Some(Ok(Reads::Within(bound))) => {
+                promises.push(format!("the staleness bound of {bound}"))
+            }
+            Some(_) => promises.push("the convergence of each node's reads".to_owned()),
+            None => {}
+        }
+        if self.may_lose_writes {
+            promises.push("the check `durability`".to_owned());
+        }
+
+        let workload = &self.workload;
+        promises
+            .iter()
+            .map(|it| format!("{it}, which is not applied to the workload {workload}"))
+            .collect()
     }
 }
 
@@ -93,6 +106,7 @@ pub fn of(manifest: &Manifest) -> Vec<Part> {
             reads_within: None,
             durable_within: None,
             unchecked_reads: None,
+            may_lose_writes: false,
         }]
     })
 }
@@ -175,7 +189,7 @@ pub fn note_answer(manifest: &mut Manifest, workload: &str, answer: &Answer) {
 }
 
 /// The check of a user's checker, from the result that was recorded at the end of the run.
-pub fn of_program(source: &HistorySource, manifest: &Manifest, workload: &str) -> Check {
+pub fn of_program(source: &HistorySource, manifest: &Manifest, workload: &str) -> Checked {
     let answer = manifest.internal.answers.get(workload).cloned();
     let not_run = || {
         Answer::unknown(
@@ -185,7 +199,7 @@ pub fn of_program(source: &HistorySource, manifest: &Manifest, workload: &str) -
     };
     let check = answer.unwrap_or_else(not_run).check(workload, &operations(source));
     if check.verdict != results::CheckVerdict::Violation {
-        return check;
+        return check.into();
     }
 
     // The checker has seen the whole history, but gives one reason.
@@ -193,7 +207,7 @@ pub fn of_program(source: &HistorySource, manifest: &Manifest, workload: &str) -
         true => Signature::new(workload, compat::anomaly_name(&check)),
         false => Signature::new(workload, text::of_verdict(&check.reason)),
     };
-    Finding::new(workload, signature, check.reason, check.evidence).into_check(Examined::EachKind)
+    Finding::of_json(workload, signature, &check.reason, check.evidence).alone(Examined::EachKind)
 }
 
 /// The operations of a run's history, up to the first unreadable event.

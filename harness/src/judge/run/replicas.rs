@@ -3,16 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::NodeId;
-use results::evidence::{Evidence, Omitted, Repeats};
+use results::evidence::{Omitted, Repeats};
 use results::{Check, CheckVerdict};
 use serde::Deserialize;
 use serde_json::{Map, Value as Json, json};
 
-use super::liveness::{LIVENESS, WERE_ALL_RUNNING, is_settled, later_wait, why_undecided};
 use crate::difference::{self, Difference, pointer};
-use crate::judge::finding::{Examined, Finding, Findings};
-use crate::judge::signature::{OTHER, Signature, UNANSWERED};
-use crate::manifest::Manifest;
+use crate::judge::finding::{Checked, Examined, Finding, Findings};
+use crate::judge::signature::{OTHER, Signature};
 use crate::words::{plural, truncate};
 
 /// The check's name.
@@ -23,92 +21,19 @@ const CHARS_MAX: usize = 80;
 const PATHS_MAX: usize = 4;
 const SIGNATURE_CHARS: usize = 400;
 
-/// A key that a node did not serve, as the coordinator records it.
-#[derive(Deserialize)]
-struct Unserved {
-    node: Option<NodeId>,
-    key: Json,
-    problem: String,
-    /// The time of the last attempt, if the client program said that the node is unavailable.
-    unavailable_at: Option<u64>,
-}
-
-impl Unserved {
-    /// An old run recorded only the first.
-    fn all(comparison: &Json) -> Vec<Unserved> {
-        let first = comparison["problem"].as_str().map(|problem| Unserved {
-            node: None,
-            key: comparison["unserved"].clone(),
-            problem: problem.to_owned(),
-            unavailable_at: comparison["unavailable_at"].as_u64(),
-        });
-        Vec::deserialize(&comparison["all_unserved"]).unwrap_or_else(|_| Vec::from_iter(first))
-    }
-
-    fn finding(&self) -> Finding {
-        let Unserved { node, key, problem, .. } = self;
-        let reason = format!("{key} is still unavailable after the recovery limit: {problem}");
-        let evidence = json!({ UNANSWERED: true, "unserved": key, WERE_ALL_RUNNING: true });
-        let found = Finding::new(REPLICAS, Signature::new(REPLICAS, UNANSWERED), reason, evidence);
-        Finding { keys: names(key), nodes: node.iter().cloned().collect(), ..found }.with_headline(
-            "Unavailable replica: a node could not read its copy after the last heal.",
-        )
-    }
-}
-
-/// `None` if the replicas were not compared. The `earlier` checks may explain why one is unavailable.
-pub fn check(manifest: &Manifest, earlier: &[Check]) -> Option<Check> {
-    let comparison = manifest.replicas.as_ref()?;
-    let is_down = manifest.exits.iter().any(|it| Some(it.time) >= manifest.times.healed_at);
-    let earlier = Vec::from_iter(earlier.iter().filter_map(Findings::of).flat_map(|it| it.all));
-
-    let (mut unanswered, mut explained) = (Vec::new(), None);
-    for unserved in Unserved::all(comparison) {
-        if !is_settled(manifest) || !is_overdue(manifest, unserved.unavailable_at) {
-            continue;
-        }
-        match is_down || earlier.iter().any(|it| is_outage(it, &unserved.key)) {
-            true => _ = explained.get_or_insert(unserved),
-            false => unanswered.push(unserved.finding()),
+/// Whether the copies that could be read agree. Without a quorum, they need not converge.
+pub fn check(comparison: &Json, is_settled: bool, has_quorum: bool) -> Checked {
+    let mut comparison = comparison.clone();
+    if !has_quorum && let Some(all) = comparison["differing"].as_array_mut() {
+        all.retain(has_version);
+        if all.is_empty() {
+            let reason = "the copies need not converge, because crashes had left no quorum";
+            return Check::new(REPLICAS, CheckVerdict::Skipped, reason).into();
         }
     }
 
-    let check = judge(comparison.clone(), is_settled(manifest), unanswered);
-    match explained {
-        // An implied violation needs the one that implies it, which an excused exit is not.
-        Some(unserved) if check.verdict != CheckVerdict::Violation && !earlier.is_empty() => {
-            Some(unserved.finding().into_check(examined(comparison)).implied())
-        }
-        _ => Some(check),
-    }
-}
-
-/// Whether a replica was still unavailable after a wait that would decide `liveness`. Without a
-/// fault, a misconfigured client is the likelier cause.
-fn is_overdue(manifest: &Manifest, unavailable_at: Option<u64>) -> bool {
-    let (Some(at), Some(healed), Some(recovery)) =
-        (unavailable_at, manifest.times.healed_at, &manifest.recovery)
-    else {
-        return false;
-    };
-
-    let wait = later_wait(manifest, recovery, at.saturating_sub(healed));
-    manifest.times.first_fault.is_some()
-        && manifest.outside_model.is_empty()
-        && wait.waited_ns >= recovery.limit_ns
-        && why_undecided(manifest, &wait).is_none()
-}
-
-/// Whether a finding says that the cluster is down, or an object that this key names.
-fn is_outage(finding: &Finding, key: &Json) -> bool {
-    let is_of_key = finding.keys.iter().any(|it| key.to_string().contains(it));
-    finding.check.name == LIVENESS
-        || is_of_key && finding.signature.anomaly().starts_with("unavailable-")
-}
-
-fn judge(mut comparison: Json, is_settled: bool, unanswered: Vec<Finding>) -> Check {
     let check = |verdict, reason: String| Check::new(REPLICAS, verdict, reason);
-    let mut examined = examined(&comparison);
+    let mut examined = Examined::Whole;
 
     // A slow host can explain a difference at the end of the run, but not a difference between
     // replicas at the same version.
@@ -117,7 +42,7 @@ fn judge(mut comparison: Json, is_settled: bool, unanswered: Vec<Finding>) -> Ch
             Vec::from_iter(differing(&comparison).iter().filter(|it| has_version(it)).cloned());
         if proven.is_empty() {
             let reason = divergences(&comparison).remove(0).check.reason;
-            return check(CheckVerdict::Unknown, reason).with_evidence(comparison);
+            return check(CheckVerdict::Unknown, reason).with_evidence(comparison).into();
         }
 
         comparison["differing"] = proven.into();
@@ -126,18 +51,15 @@ fn judge(mut comparison: Json, is_settled: bool, unanswered: Vec<Finding>) -> Ch
         examined = examined.and(Examined::UpTo { unexamined: 0, rest });
     }
 
-    if !unanswered.is_empty() {
-        comparison[UNANSWERED] = true.into();
-    }
-    let all = [divergences(&comparison), unanswered].concat();
-    if let Some(violated) = (Findings { all, examined }).into_check() {
+    let all = divergences(&comparison);
+    if let Some(violated) = (Findings { all, examined }).violated() {
         return violated;
     }
 
     let earlier = comparison["versioned"].as_u64().map_or(String::new(), |count| {
         format!("; {} at equal versions during the workload", plural(count, "comparison"))
     });
-    match comparison["problem"].as_str() {
+    let undiverged = match comparison["problem"].as_str() {
         Some(problem) => check(CheckVerdict::Unknown, problem.to_owned()),
         None if comparison["compared"] == 0 && comparison["versioned"].as_u64() <= Some(0) => {
             check(CheckVerdict::Skipped, "no key had replicas to compare".to_owned())
@@ -146,27 +68,11 @@ fn judge(mut comparison: Json, is_settled: bool, unanswered: Vec<Finding>) -> Ch
             CheckVerdict::Valid,
             format!("{} keys are the same on all nodes{earlier}", comparison["compared"]),
         ),
-    }
+    };
+    undiverged.into()
 }
 
-fn examined(comparison: &Json) -> Examined {
-    let unserved = Unserved::all(comparison);
-    let keys = plural(unserved.len() as u64, "unavailable key");
-    if omitted(comparison) == Some(Omitted::Findings) {
-        return Examined::Partial { rest: format!("the keys after {keys}") };
-    }
-
-    match unserved.first() {
-        None => Examined::Whole,
-        // Any other error than a refusal ends the comparison.
-        Some(Unserved { unavailable_at: None, problem, .. }) => {
-            Examined::UpTo { unexamined: 0, rest: format!("the remaining keys, after {problem}") }
-        }
-        Some(_) => Examined::UpTo { unexamined: 0, rest: format!("the copies of {keys}") },
-    }
-}
-
-fn omitted(comparison: &Json) -> Option<Omitted> {
+pub(super) fn omitted(comparison: &Json) -> Option<Omitted> {
     Omitted::deserialize(&comparison["omitted"]).ok()
 }
 
@@ -178,21 +84,8 @@ fn has_version(difference: &Json) -> bool {
     !difference["version"].is_null()
 }
 
-/// The findings in the evidence of an earlier version's verdict.
-pub fn findings(evidence: &Json) -> Vec<Finding> {
-    let mut all = divergences(evidence);
-    if evidence[UNANSWERED] == true {
-        let (key, problem) =
-            (evidence["unserved"].clone(), evidence["problem"].as_str().unwrap_or_default().into());
-        let mut found = Unserved { node: None, key, problem, unavailable_at: None }.finding();
-        found.check.add_evidence(|it| it.implied = Evidence::from(evidence.clone()).implied);
-        all.push(found);
-    }
-    all
-}
-
 /// A finding for each differing key. The evidence of the first is the whole comparison.
-fn divergences(comparison: &Json) -> Vec<Finding> {
+pub fn divergences(comparison: &Json) -> Vec<Finding> {
     let mut all = Vec::new();
     for (at, it) in differing(comparison).iter().enumerate() {
         let evidence = if at == 0 { comparison.clone() } else { json!({ "differing": [it] }) };
@@ -218,13 +111,13 @@ fn divergence(own: &Json, evidence: Json) -> Finding {
     let mut found = Finding {
         keys: names(key),
         nodes: values.keys().map(NodeId::new).collect(),
-        ..Finding::new(REPLICAS, signature(key, &values), reason, evidence)
+        ..Finding::of_record(REPLICAS, signature(key, &values), reason, evidence)
     };
     if !has_version(own) {
         return found;
     }
 
-    found.check.add_evidence(|it| it.seen_ns = own["time"].as_u64());
+    found.evidence.seen_ns = own["time"].as_u64();
     found.with_headline(
         "Replica divergence: nodes held different values for the same version of a key.",
     )
@@ -241,7 +134,7 @@ fn signature(key: &Json, values: &Map<String, Json>) -> Signature {
 }
 
 /// A key, and the objects that its fields name, such as the stream of a consumer.
-fn names(key: &Json) -> BTreeSet<String> {
+pub(super) fn names(key: &Json) -> BTreeSet<String> {
     let fields = key.as_object().into_iter().flatten();
     let objects = fields.filter(|(name, _)| *name != "part" && *name != "store").map(|(_, it)| it);
     objects.chain([key]).map(Json::to_string).collect()
@@ -315,7 +208,7 @@ mod tests {
     use super::*;
 
     fn judge(comparison: Json, is_settled: bool) -> Check {
-        super::judge(comparison, is_settled, Vec::new())
+        check(&comparison, is_settled, true).store()
     }
 
     fn describe(values: Json) -> String {
@@ -338,57 +231,6 @@ mod tests {
                 ),
                 named
             );
-        }
-    }
-
-    const SECOND: u64 = 1_000_000_000;
-
-    fn recovered(first_fault: Option<u64>) -> Manifest {
-        let mut manifest = crate::testing::manifest();
-        manifest.outcome = results::manifest::RunOutcome::Completed;
-        manifest.scenario.mode = results::scenario::Mode::Lockstep;
-        (manifest.times.first_fault, manifest.times.healed_at) = (first_fault, Some(0));
-        let recovery = json!({ "waited_ns": 1, "limit_ns": 90 * SECOND, "unmet": [], "probes": 0, "late_probes": 0 });
-        manifest.recovery = serde_json::from_value(recovery).unwrap();
-        manifest
-    }
-
-    #[test]
-    fn an_unavailable_object_explains_only_its_own_replica() {
-        let unserved = ["a", "b", "c"].map(|it| {
-            json!({ "node": "n2", "key": { "stream": it }, "problem": "down", "unavailable_at": 90 * SECOND })
-        });
-        let mut manifest = recovered(Some(0));
-        manifest.replicas = Some(json!({ "problem": "down", "all_unserved": unserved }));
-        let evidence =
-            json!({ "anomaly": "unavailable-stream", "calls": [{ "f": "scan", "key": "\"a\"" }] });
-        let outage = Finding::of_anomaly("stream", "", evidence.into()).into_check(Examined::Whole);
-
-        let check = check(&manifest, &[outage]).unwrap();
-        let keys =
-            Findings::of(&check).unwrap().all.into_iter().filter_map(|mut it| it.keys.pop_first());
-        assert_eq!(Vec::from_iter(keys), ["\"b\"", "\"c\""]);
-        assert!(!check.is_implied());
-    }
-
-    #[test]
-    fn a_replica_that_stays_unavailable_after_a_fault_is_a_finding() {
-        let judged = |seconds: Option<u64>, first_fault, earlier: &[Check]| {
-            let mut manifest = recovered(first_fault);
-            manifest.replicas = Some(
-                json!({ "problem": "no leader", "unavailable_at": seconds.map(|it| it * SECOND) }),
-            );
-
-            let check = check(&manifest, earlier).unwrap();
-            (check.verdict, check.is_implied())
-        };
-        let stuck =
-            [Finding::new(LIVENESS, LIVENESS.into(), "", Json::Null).into_check(Examined::Whole)];
-
-        assert_eq!(judged(Some(90), Some(0), &[]), (CheckVerdict::Violation, false));
-        assert_eq!(judged(Some(90), Some(0), &stuck), (CheckVerdict::Violation, true));
-        for (seconds, first_fault) in [(Some(89), Some(0)), (None, Some(0)), (Some(90), None)] {
-            assert_eq!(judged(seconds, first_fault, &[]), (CheckVerdict::Unknown, false));
         }
     }
 

@@ -203,7 +203,7 @@ mod tests {
 
         // A storage problem that excuses one exit does not excuse another.
         let both = with(vec![exit(Some("the disk is full")), exit(None)]);
-        let check = super::super::exits::check(&both);
+        let check = super::super::exits::check(&both).store();
         assert_eq!(check.verdict, CheckVerdict::Violation);
         assert!(check.reason.contains("node n2 (incarnation 1)"), "{}", check.reason);
         assert!(check.reason.contains("1.500 s") && check.reason.ends_with(": panicked"));

@@ -5,16 +5,16 @@ use std::collections::BTreeMap;
 use checker::invariants::{Extent, Invariant, LogSamples, SampledResult, Samples, Violation};
 use results::evidence::{Basis, Evidence};
 use results::status_log::{self, StatusLine};
-use results::{Check, CheckVerdict, Error, RunDir, trace_file};
+use results::{CheckVerdict, Error, RunDir, trace_file};
 
 use super::integrity::FileDamage;
 use super::violations::{examined, finding};
-use crate::judge::finding::{Finding, Findings};
+use crate::judge::finding::{Checked, Finding, Findings};
 use crate::manifest::Manifest;
 use crate::words::plural;
 
 /// Adds the findings of the samples to the checks of the traces.
-pub fn add(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mut [Check]) {
+pub fn add(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mut [Checked]) {
     if !manifest.status_is_a_hint {
         add_roles(run, manifest, damage, checks);
     }
@@ -25,7 +25,7 @@ pub fn add(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mut 
 }
 
 /// Checks the `raft` field of the samples.
-fn add_logs(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mut [Check]) {
+fn add_logs(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mut [Checked]) {
     // An incomplete file cannot be judged: a lost sample may have been marked `fresh`, which means
     // that the node restarted without its log.
     let results = match damage.of_file(&run.statuses()) {
@@ -51,7 +51,7 @@ fn add_logs(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mut
                 check.add_evidence(|it| it.basis = Some(Basis::Sampled));
             }
             (CheckVerdict::Skipped, Err(why)) => {
-                *check = Check::new(invariant.name(), CheckVerdict::Unknown, why);
+                check.doubt(why);
             }
             _ => {}
         }
@@ -83,7 +83,7 @@ fn judge_logs(run: &RunDir, manifest: &Manifest) -> Result<[SampledResult; 2], E
 }
 
 /// Checks the role, term and indexes that every sample has.
-fn add_roles(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mut [Check]) {
+fn add_roles(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mut [Checked]) {
     for check in checks.iter_mut().filter(|check| check.verdict == CheckVerdict::Skipped) {
         if Samples::JUDGED.iter().any(|it| it.name() == check.name) {
             damage.require(&run.statuses(), check);
@@ -113,10 +113,13 @@ fn add_roles(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mu
 }
 
 /// Adds the findings of the rules that the check does not list yet.
-fn merge(run: &RunDir, check: &mut Check, mut sampled: Vec<Finding>, extent: Extent) {
+fn merge(run: &RunDir, check: &mut Checked, mut sampled: Vec<Finding>, extent: Extent) {
     let is_undecided = check.verdict == CheckVerdict::Unknown;
     let before = examined(if is_undecided { Extent::Partial } else { Extent::Whole });
-    let known = Findings::of(check).unwrap_or(Findings { all: Vec::new(), examined: before });
+    let known = match check {
+        Checked::Violated(found) => found.clone(),
+        Checked::Unviolated(_) => Findings { all: Vec::new(), examined: before },
+    };
 
     sampled.retain(|it| known.all.iter().all(|known| known.signature != it.signature));
     if sampled.is_empty() && extent == Extent::Whole {
@@ -124,8 +127,8 @@ fn merge(run: &RunDir, check: &mut Check, mut sampled: Vec<Finding>, extent: Ext
     }
 
     let mut found = known.and(Findings { all: sampled, examined: examined(extent) });
-    found.all.sort_by_cached_key(|it| Evidence::of(&it.check).last_time(run).unwrap_or(u64::MAX));
-    if let Some(violated) = found.into_check() {
+    found.all.sort_by_cached_key(|it| it.evidence.last_time(run).unwrap_or(u64::MAX));
+    if let Some(violated) = found.violated() {
         *check = violated;
     }
 }
@@ -179,7 +182,7 @@ mod tests {
         let out = tempfile::tempdir().unwrap();
         let run = RunDir::create_unlinked(out.path(), 0, || 0).unwrap();
         let checks =
-            Samples::JUDGED.map(|it| of_samples(&run, it, &samples.violations(it)[0]).check);
+            Samples::JUDGED.map(|it| of_samples(&run, it, &samples.violations(it)[0]).store());
         let nodes = Vec::from_iter(checks.iter().map(|it| Evidence::of(it).nodes));
         assert_eq!(json!(nodes), json!([["n1", "n3"], ["n3"]]));
         assert!(checks[0].reason.contains("n1 and n3 each say that they lead term 2"));
@@ -202,11 +205,12 @@ mod tests {
         let violations = samples.violations(invariant);
         let all = Vec::from_iter(violations.iter().map(|it| of_samples(&run, invariant, it)));
 
-        let mut check = Check::new(invariant.name(), CheckVerdict::Unknown, "a gap");
+        let mut check =
+            results::Check::new(invariant.name(), CheckVerdict::Unknown, "a gap").into();
         merge(&run, &mut check, all[..1].to_vec(), Extent::Whole);
         merge(&run, &mut check, all, Extent::Whole);
 
-        let found = Findings::of(&check).unwrap();
+        let found = Findings::of(&check.store()).unwrap();
         let causes = Vec::from_iter(found.all.iter().map(|it| it.signature.cause()));
         assert_eq!(
             causes,

@@ -2,71 +2,58 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use protocol::NodeId;
 use results::evidence::Evidence;
 use results::{Check, CheckVerdict};
 
-use super::liveness::{LIVENESS, is_settled, later_wait, why_undecided};
+use super::progress::wait::is_settled;
 use super::replicas::REPLICAS;
-use crate::judge::finding::{Examined, Finding, Findings};
+use crate::judge::finding::{Checked, Examined, Finding, Findings};
 use crate::manifest::{DifferingField, Divergence, FinalState, Manifest, StateResults};
 use crate::words::{plural, truncate};
 
-/// The anomaly of a node that never shows the last fence.
-pub(super) const LAGGING: &str = "lagging";
 /// The paths that a sentence lists, and the length of a read in a signature.
 const LISTED_MAX: usize = 3;
 const READ_CHARS: usize = 100;
 
-/// `None` for other workloads. The `earlier` checks may explain why a node could not be read.
-pub fn check(manifest: &Manifest, earlier: &[Check]) -> Option<Check> {
-    let results = manifest.internal.states.as_deref()?;
-    let unknown = |reason: String| Check::new(REPLICAS, CheckVerdict::Unknown, reason);
-    if let Some(divergence) = &results.divergence {
-        let check = diverged(divergence).into_check();
-        let check = check.unwrap_or_else(|| unknown("a divergence has no fields".into()));
-        let was_slow = manifest.recovery.is_some()
-            && manifest.outcome == results::manifest::RunOutcome::Completed
-            && !is_settled(manifest);
-        return Some(if was_slow {
-            unknown(format!("{}; but the machine was too busy", check.reason))
-        } else {
-            check
-        });
-    }
+/// Whether the states that could be read agree.
+pub fn check(manifest: &Manifest, results: &StateResults) -> Checked {
+    let Some(divergence) = &results.divergence else { return undiverged(results).into() };
+    let mut check = diverged(divergence)
+        .violated()
+        .unwrap_or(unknown("a divergence has no fields".into()).into());
 
+    let was_slow = manifest.recovery.is_some()
+        && manifest.outcome == results::manifest::RunOutcome::Completed
+        && !is_settled(manifest);
+    if was_slow {
+        check.doubt(format!("{}; but the machine was too busy", check.reason));
+    }
+    check
+}
+
+fn unknown(reason: String) -> Check {
+    Check::new(REPLICAS, CheckVerdict::Unknown, reason)
+}
+
+fn undiverged(results: &StateResults) -> Check {
     if let Some(field) = &results.unexplained {
         let (place, [before, after]) = (field.place(), &field.values);
         let reason = format!(
             "{place}{before} became {after} across a restart or an action; but it may have expired, because other keys of `{}` changed on an idle cluster",
             field.path
         );
-        return Some(unknown(reason).with_advice(
+        return unknown(reason).with_advice(
             "List the keys that change by themselves in `ignore`, or choose expiry times below `settle` or beyond the run.",
-        ));
+        );
     }
 
-    let is_stuck =
-        earlier.iter().any(|it| it.name == LIVENESS && it.verdict == CheckVerdict::Violation);
-    let is_explained = is_stuck || !manifest.exits.is_empty();
     let StateResults { across_nodes, across_recoveries, .. } = *results;
-    Some(match &results.end {
+    match &results.end {
         _ if !results.unconfirmed.is_empty() => {
             unknown(format!("the nodes differed in {}, and could not be read again", listed(&results.unconfirmed)))
         }
-        Some(FinalState::Lagging { .. } | FinalState::Unread(_)) if is_explained => {
-            Check::new(REPLICAS, CheckVerdict::Skipped, "the cluster did not recover")
-        }
-        None => unknown("the run ended before the last comparison".into()),
+        None | Some(FinalState::Lagging { .. }) => unknown("the run ended before the last comparison".into()),
         Some(FinalState::Unread(why)) => unknown(why.clone()),
-        Some(FinalState::Lagging { node, waited_ns, reply }) => {
-            let reason = format!(
-                "{node} does not show a write {:.0} s after another node of the healed cluster did: it gives `{reply}`",
-                *waited_ns as f64 / 1e9
-            );
-            lagging(manifest, node, *waited_ns, reason)
-        }
-
         Some(FinalState::NotLocal(why)) => unknown(format!("the comparison is vacuous: {why}")).with_advice(
             "The reads seem to be forwarded to a leader. Give `fence.read` and `state` the product's option for stale or local reads.",
         ),
@@ -84,24 +71,7 @@ pub fn check(manifest: &Manifest, earlier: &[Check]) -> Option<Check> {
             );
             Check::new(REPLICAS, CheckVerdict::Valid, reason)
         }
-    })
-}
-
-/// It takes the wait that would decide `liveness`.
-fn lagging(manifest: &Manifest, node: &NodeId, waited_ns: u64, reason: String) -> Check {
-    let wait = manifest.recovery.as_ref().map(|it| later_wait(manifest, it, waited_ns));
-    if let Some(why) = wait.and_then(|it| why_undecided(manifest, &it)) {
-        return Check::new(REPLICAS, CheckVerdict::Unknown, format!("{reason}; but {why}"));
     }
-
-    let (anomaly, nodes) = (Some(LAGGING.to_owned()), vec![node.clone()]);
-    Finding::of_anomaly(
-        REPLICAS,
-        reason,
-        update!(Evidence { anomaly, nodes, ..Evidence::default() }),
-    )
-    .with_headline("Lagging replica: a node no longer applies writes.")
-    .into_check(Examined::UpTo { unexamined: 0, rest: format!("the last state of {node}") })
 }
 
 /// Each differing field is a finding, so that a known one hides no other. They share their time, by

@@ -14,7 +14,8 @@ use results::vacuity::{self, Activity as Counts};
 use results::{Check, CheckVerdict, FaultCount, FaultEvent};
 
 use super::activity::{Activity, Kind};
-use super::liveness::{self, Shortfall};
+use super::progress::Report;
+use super::progress::liveness::{self, Shortfall};
 use super::{commands, fault_effects, parts, under_faults};
 use crate::judge::history::findings::Extent;
 use crate::judge::history::tally::Tally;
@@ -41,7 +42,7 @@ pub struct Records<'a> {
 /// The conclusion of the rule.
 pub struct Tested {
     pub vacuity: Option<Check>,
-    pub liveness: Check,
+    pub liveness: Report,
     /// The properties that a valid verdict does not cover.
     pub not_covered: Vec<String>,
 }
@@ -51,14 +52,14 @@ pub fn judge(records: &Records<'_>) -> Tested {
     let Records { manifest, faults, activity, .. } = *records;
     let has_faults = faults.iter().any(FaultEvent::shows_effect);
     let shortfall = Shortfall::of(manifest, activity, has_faults);
-    let mut liveness = liveness::check(manifest, activity, &shortfall);
+    let mut liveness = liveness::report(manifest, activity, &shortfall);
     let is_rejected =
         |kind: &&Kind| REJECTIONS.iter().any(|error| kind.first_error.ends_with(error));
     if let Some(kind) = records.unserved(FAILURES_MIN).find(is_rejected)
-        && liveness.verdict == CheckVerdict::Violation
+        && liveness.symptoms.iter().any(|it| it.is_proven)
     {
         let reason = format!("the system does not support the workload: {}", never_succeeded(kind));
-        liveness = Check::new(&liveness.name, CheckVerdict::Unknown, reason);
+        liveness = Check::new(liveness::LIVENESS, CheckVerdict::Unknown, reason).into();
     }
     let vacuity = records.history.map(|(tally, extent)| match extent {
         Extent::Whole => records.vacuity(&tally),
@@ -361,11 +362,9 @@ mod tests {
             manifest.model.name = "queue".into();
         };
         let verdicts = |failed| {
-            judged(vec![kind("enqueue", 0, 0, failed)], &[], stuck).map(|it| it.liveness.verdict)
+            judged(vec![kind("enqueue", 0, 0, failed)], &[], stuck)
+                .map(|it| it.liveness.symptoms.len())
         };
-        assert_eq!(
-            [19, 20].map(verdicts),
-            [[CheckVerdict::Violation; 2], [CheckVerdict::Unknown; 2]]
-        );
+        assert_eq!([19, 20].map(verdicts), [[1; 2], [0; 2]]);
     }
 }

@@ -19,7 +19,7 @@ use super::family;
 use super::integrity::FileDamage;
 use super::samples;
 use super::violations::{examined, finding, unviolated};
-use crate::judge::finding::Findings;
+use crate::judge::finding::{Checked, Findings};
 use crate::judge::watch::Watch;
 use crate::manifest::Manifest;
 use crate::observe::library;
@@ -41,7 +41,7 @@ pub fn check(
     damage: &FileDamage,
     limits: BudgetLimits,
     at_once: usize,
-) -> (Vec<Check>, Json) {
+) -> (Vec<Checked>, Json) {
     let mut measured = Json::Null;
     let limits = BudgetLimits { time: limits.time.saturating_mul(BUDGET_FACTOR), ..limits };
     let watch = || {
@@ -55,10 +55,10 @@ pub fn check(
         .filter(|_| !is_raft)
         .and_then(|it| family::checks(run, manifest, activity, it, &watch()));
     if let Some(mut checks) = own {
-        checks.extend(observers(run, manifest));
+        checks.extend(observers(run, manifest).map(Checked::from));
         let limits = Observed::read(run, manifest).ok().flatten().unwrap_or_default().not_covered;
         let limits = limits.iter().map(|(check, limit)| format!("{check}: {limit}"));
-        checks.extend(Check::not_covered(&limits.collect::<Vec<_>>()));
+        checks.extend(Check::not_covered(&limits.collect::<Vec<_>>()).map(Checked::from));
         return (checks, measured);
     }
 
@@ -71,17 +71,19 @@ pub fn check(
         of_groups(run, manifest, &assessed.findings, assessed.others, &watch())
     });
 
-    let mut checks: Vec<Check> = match judged {
+    let mut checks: Vec<Checked> = match judged {
         Ok(checks) => checks,
         // An unreadable trace leaves every invariant undecided.
         Err(error) => Invariant::ALL
             .iter()
-            .map(|invariant| Check::new(invariant.name(), CheckVerdict::Unknown, error.to_string()))
+            .map(|invariant| {
+                Check::new(invariant.name(), CheckVerdict::Unknown, error.to_string()).into()
+            })
             .collect(),
     };
 
     samples::add(run, manifest, damage, &mut checks);
-    let is_undecided = |check: &&mut Check| check.verdict == CheckVerdict::Unknown;
+    let is_undecided = |check: &&mut Checked| check.verdict == CheckVerdict::Unknown;
     for check in checks.iter_mut().filter(is_undecided).filter(|_| !manifest.byzantine.is_empty()) {
         let to_do = "With Byzantine nodes, Raft's invariants can fail but not pass. Try more \
                      seeds, or --no-trace to check only the history.";
@@ -97,13 +99,13 @@ pub fn check(
     if is_raft {
         checks.extend(family::shared_by_raft(run, manifest, &checks, &watch()));
     }
-    checks.extend(observers(run, manifest));
-    checks.extend(Check::not_covered(&not_covered));
+    checks.extend(observers(run, manifest).map(Checked::from));
+    checks.extend(Check::not_covered(&not_covered).map(Checked::from));
     (checks, measured)
 }
 
 /// Names the mistakes of a wrapper that would give the same result.
-fn advise_on_states(check: &mut Check) {
+fn advise_on_states(check: &mut Checked) {
     let compares_logs = [Invariant::LogMatching, Invariant::StateMachineSafety]
         .iter()
         .any(|it| it.name() == check.name);
@@ -149,18 +151,18 @@ pub const UNCHECKED: &str = "unchecked_properties";
 /// The protocol properties among `checks` that were skipped; `None` if the system is not known to
 /// run a protocol. A product of the family `none` is assumed to run Raft if any invariant was
 /// judged on traces or on `status` samples.
-pub fn unchecked(checks: &[Check], manifest: &Manifest) -> Option<Vec<String>> {
+pub fn unchecked(checks: &[Checked], manifest: &Manifest) -> Option<Vec<String>> {
     let family = trace_file::family_of(manifest);
-    let is_invariant = |check: &&Check| Invariant::ALL.iter().any(|it| it.name() == check.name);
-    let is_skipped = |check: &&Check| check.verdict == CheckVerdict::Skipped;
+    let is_invariant = |check: &&Checked| Invariant::ALL.iter().any(|it| it.name() == check.name);
+    let is_skipped = |check: &&Checked| check.verdict == CheckVerdict::Skipped;
     let is_judged =
-        |check: &Check| !is_skipped(&check) || Evidence::of(check).basis == Some(Basis::Sampled);
+        |check: &Checked| !is_skipped(&check) || Evidence::of(check).basis == Some(Basis::Sampled);
     if family.is_none() && !checks.iter().filter(is_invariant).any(is_judged) {
         return None;
     }
     // The shared properties of a Raft run follow from its invariants.
     let own = family.filter(|family| **family != raft::FAMILY);
-    let is_property = |check: &&Check| {
+    let is_property = |check: &&Checked| {
         is_invariant(check) || own.is_some_and(|it| it.properties().any(|it| it.name == check.name))
     };
     Some(checks.iter().filter(is_property).filter(is_skipped).map(|it| it.name.clone()).collect())
@@ -222,7 +224,7 @@ fn of_groups(
     results: &[GroupFinding],
     others: Vec<GroupFinding>,
     should_stop: &dyn Fn() -> bool,
-) -> Result<Vec<Check>, results::Error> {
+) -> Result<Vec<Checked>, results::Error> {
     let mut violated = Vec::from_iter(results.iter().filter(|it| it.violation.is_some()).cloned());
     if !others.is_empty() {
         // Only clocks order the violations of different groups and nodes.
@@ -246,8 +248,8 @@ fn of_groups(
             all.extend(found.violation.as_ref().map(|it| finding(name, it, evidence)));
         }
 
-        let check = Findings { all, examined: examined(*extent) }.into_check();
-        checks.push(check.unwrap_or_else(|| unviolated(name, &result.outcome)));
+        let check = Findings { all, examined: examined(*extent) }.violated();
+        checks.push(check.unwrap_or_else(|| unviolated(name, &result.outcome).into()));
     }
     Ok(checks)
 }

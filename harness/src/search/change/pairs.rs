@@ -218,8 +218,8 @@ mod tests {
         std::fs::create_dir_all(run.path().join(DIRECTORY)).unwrap();
         std::fs::write(run.path().join(DIRECTORY).join(HISTORY), reads(recorded)).unwrap();
 
-        let found = Finding::new("x", "x".into(), "", json!({ "lines": [[1, 2]] }));
-        let verdict = RunVerdict::new("run", vec![found.into_check(examined.clone())], Vec::new());
+        let found = Finding::of_json("x", "x".into(), "", json!({ "lines": [[1, 2]] }));
+        let verdict = RunVerdict::new("run", vec![found.alone(examined.clone()).store()], Vec::new());
         side(&run, &verdict, &History::read(&run))
     }
 

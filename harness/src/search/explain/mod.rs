@@ -7,7 +7,6 @@ use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use results::evidence::Evidence;
 use results::scenario::Branch;
 use results::timeline::{self, Step};
 use results::{RunVerdict, Settings, Span};
@@ -115,7 +114,7 @@ pub fn explain(
     let (mut before, mut events, mut after) = (Vec::new(), Vec::new(), Vec::new());
     if let Some(Rise { from, to }) = rise {
         let finding = check.find(verdict);
-        let run = &finding.map_or_else(|| run.clone(), |it| Evidence::of(&it.check).traces_in(run));
+        let run = &finding.map_or_else(|| run.clone(), |it| it.evidence.traces_in(run));
         before = timeline::outline_between(run, &(0..=from.time.saturating_sub(1)));
         // Read a wider interval, because describing a completion needs its invocation, which may
         // precede the rise.

@@ -179,8 +179,9 @@ impl Issue {
         }
 
         let finding = findings(verdict).into_iter().find(|it| it.check.reason == *reason);
-        let finding = finding
-            .unwrap_or_else(|| Finding::new(&check.name, check.name.as_str().into(), reason, ()));
+        let finding = finding.unwrap_or_else(|| {
+            Finding::of_json(&check.name, check.name.as_str().into(), reason, ().into())
+        });
         let secrets = Secrets::of_run(run);
         let case = Case {
             run,

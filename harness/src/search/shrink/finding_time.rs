@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use results::evidence::Evidence;
 use results::{RunDir, Settings};
 
 use super::passes::time::truncated;
@@ -48,8 +47,7 @@ pub fn workload_end(manifest: &Manifest) -> u64 {
 pub fn finding_time(run: &RunDir, manifest: &Manifest, finding: &Finding) -> Option<Duration> {
     let ready_ns = manifest.times.ready?;
     let is_in_workload = |time: &u64| *time < workload_end(manifest);
-    let last_cited =
-        || Evidence::of(&finding.check).times(run).into_iter().filter(is_in_workload).max();
+    let last_cited = || finding.evidence.times(run).into_iter().filter(is_in_workload).max();
     let last = finding.time_ns.filter(is_in_workload).or_else(last_cited)?;
     Some(Duration::from_nanos(last.saturating_sub(ready_ns)))
 }
@@ -74,7 +72,7 @@ mod tests {
         let times = TimeMarks { ready: Some(500), healed_at: Some(8_500), ..TimeMarks::default() };
         let manifest = update!(Manifest { times, ..crate::testing::manifest() });
         let at = |evidence: Json| {
-            let finding = Finding::new("x", "x".into(), "", evidence);
+            let finding = Finding::of_json("x", "x".into(), "", evidence);
             finding_time(&run, &manifest, &finding).map(|at| at.as_nanos())
         };
         let operations = |lines: &[Vec<u64>]| json!({ "lines": lines });

@@ -99,9 +99,9 @@ mod tests {
         for (unexamined, operations, expected) in
             [(900, 1_000, true), (899, 1_000, false), (19, 20, false)]
         {
-            let found = Finding::new("x", "x".into(), "", json!({ "lines": [[1, 2]] }));
+            let found = Finding::of_json("x", "x".into(), "", json!({ "lines": [[1, 2]] }));
             let mut verdict =
-                RunVerdict::new("run", vec![found.into_check(up_to(unexamined))], Vec::new());
+                RunVerdict::new("run", vec![found.alone(up_to(unexamined)).store()], Vec::new());
             verdict.stats.insert("operations".to_owned(), operations.into());
             assert_eq!(is_most(&verdict), expected, "{unexamined} of {operations}");
         }

@@ -25,6 +25,12 @@ const OUTERMOST: [&str; 5] = [
     "runtime.systemstack",
     "runtime.morestack",
 ];
+/// The word of `runtime.sudog` with the address of the semaphore.
+const SUDOG_ELEM: u64 = 3;
+/// The offsets of the semaphores in `sync.RWMutex`, which begins with a `sync.Mutex`, by the end of
+/// the name of the function that waits.
+const SEMAPHORES: [(&str, u64); 3] =
+    [("SemacquireRWMutexR", 12), ("SemacquireRWMutex", 8), ("SemacquireMutex", 4)];
 /// The words of `runtime.sudog` that include `waitlink`, in every release.
 const SUDOG_LINKS: std::ops::Range<u64> = 8..10;
 
@@ -39,6 +45,7 @@ pub(crate) struct Goroutine {
     pub(crate) address: u64,
     pub(crate) calls: Vec<Call>,
     pub(crate) is_sending: bool,
+    pub(crate) lock: Option<u64>,
     /// Whether another goroutine has waited longer for its semaphore.
     pub(crate) is_behind: bool,
 }
@@ -89,10 +96,13 @@ impl Process<'_> {
             let is_sending = self.name(frame) == Some(SEND);
             let acquiring = near.find(|it| self.name(*it) == Some(SEMACQUIRE));
             if is_sending || acquiring.is_some() {
-                sudogs.extend(acquiring.and_then(|it| Some((self.sudog(address, it)?, all.len()))));
+                let sudog = acquiring.and_then(|it| self.sudog(address, it));
+                sudogs.extend(sudog.map(|it| (it, all.len())));
+                let calls = self.calls(frame);
                 all.push(Goroutine {
                     address,
-                    calls: self.calls(frame),
+                    lock: sudog.and_then(|it| self.lock(it, &calls)),
+                    calls,
                     is_sending,
                     is_behind: false,
                 });
@@ -104,6 +114,13 @@ impl Process<'_> {
             linked.filter(|it| *it != own).for_each(|it| all[*it].is_behind = true);
         }
         Some(all)
+    }
+
+    /// The address of the mutex whose semaphore a goroutine awaits.
+    fn lock(&self, sudog: u64, calls: &[Call]) -> Option<u64> {
+        let is_called = |name: &str| calls.iter().any(|it| it.function.ends_with(name));
+        let (_, offset) = SEMAPHORES.iter().find(|(name, _)| is_called(name))?;
+        self.word(sudog, SUDOG_ELEM)?.checked_sub(*offset)
     }
 
     fn allgs(&self) -> Option<u64> {

@@ -229,6 +229,18 @@ impl Lockstep {
     }
 
     pub(super) fn broke(&mut self, at: usize, breach: &Breach) {
+        // A node that misses `init` has most likely not implemented lockstep.
+        if let Breach::NoAnswer { node, step: step @ 1.., .. } = breach.clone() {
+            let own = crate::manifest::UnfinishedStep {
+                node,
+                step,
+                time: self.sim.now,
+                is_repeated: false,
+            };
+            self.sim.records.write(|recorder| {
+                recorder.update(|it| _ = it.internal.unfinished_step.get_or_insert(own))
+            });
+        }
         self.report_breach(at, breach.into(), &breach.to_string());
     }
 

@@ -231,6 +231,7 @@ impl Traced {
         }
 
         let links = RouterConfig {
+            limits_duplicates: !launcher.quirks.unlimited_duplicates,
             nodes: names,
             clients: Vec::new(),
             peers: Delivery::Stream,

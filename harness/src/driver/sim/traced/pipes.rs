@@ -55,6 +55,7 @@ impl Stdio {
             return None;
         }
         let config = RouterConfig {
+            limits_duplicates: !plan.quirks.unlimited_duplicates,
             nodes: plan.nodes.clone(),
             clients: (0..plan.senders()).map(client_name).collect(),
             peers: setup.peers,

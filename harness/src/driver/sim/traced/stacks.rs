@@ -63,7 +63,7 @@ fn has_stayed(task: &mut Task, earlier: &Task) -> bool {
 fn grouped(node: &NodeId, tasks: &[Task]) -> Vec<Stack> {
     let function = |frames: &[Frame]| frames.first().map(|it| it.function.clone());
     let mut stacks: Vec<Stack> = Vec::new();
-    for Task { obstacle, is_goroutine, frames, .. } in tasks {
+    for Task { obstacle, is_goroutine, lock, frames, .. } in tasks {
         let is_same =
             |it: &&mut Stack| it.obstacle == *obstacle && function(&it.frames) == function(frames);
         match stacks.iter_mut().find(is_same) {
@@ -73,6 +73,7 @@ fn grouped(node: &NodeId, tasks: &[Task]) -> Vec<Stack> {
                 obstacle: *obstacle,
                 count: 1,
                 are_goroutines: *is_goroutine,
+                lock: *lock,
                 frames: frames.iter().take(FRAMES_MAX).cloned().collect(),
             }),
         }

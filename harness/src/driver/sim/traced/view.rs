@@ -32,6 +32,9 @@ pub(super) fn show(machine: &mut Machine, launcher: &Launcher) -> std::io::Resul
     if !launcher.quirks.busy_polls {
         machine.tell_waits_from_work();
     }
+    if !launcher.quirks.undelayed_clock_loops {
+        machine.delay_clock_loops();
+    }
     if !launcher.quirks.host_paths {
         machine.align_stacks();
     }

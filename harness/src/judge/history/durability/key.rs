@@ -11,8 +11,15 @@ pub struct Key {
     /// The values of all writes to a register. Any of them may win, because stores resolve
     /// conflicts differently.
     pub written: BTreeSet<Value>,
-    /// Every acknowledged append, or a register's last acknowledged write.
+    /// Every acknowledged append, or a register's last acknowledged write. In the end it also has
+    /// the writes in `observed`.
     pub acknowledged: Vec<Access>,
+    /// By value: the writes of transactions that are pending or indeterminate.
+    pub indeterminate: BTreeMap<Value, Access>,
+    /// By value: the first committed read that returned such a write, which has thus taken effect.
+    pub observed: BTreeMap<Value, Access>,
+    /// By element: the line since which all reads have lacked an append that has taken effect.
+    pub lacking_since: BTreeMap<Value, u64>,
     /// The last final read at each node. Until there is one, `None` has the last read at any node.
     pub reads: BTreeMap<Option<String>, Access>,
     /// The first read of `write-verify` that returned a number which no client had tried to write.
@@ -46,6 +53,27 @@ pub enum State<'a> {
 }
 
 impl Key {
+    /// Notes which writes a committed read shows, and which appends it lacks.
+    pub fn observe_read(&mut self, read: &Access, is_list: bool, is_committed: bool) {
+        let shown = if is_list { element_set(read) } else { [&read.value].into() };
+        for &value in shown.iter().filter(|it| is_committed && self.indeterminate.contains_key(it))
+        {
+            self.observed.entry(value.clone()).or_insert_with(|| read.clone());
+        }
+        if !is_list {
+            return;
+        }
+
+        let acknowledged = self.acknowledged.iter().map(|it| (&it.value, it));
+        for (element, proof) in acknowledged.chain(&self.observed) {
+            if shown.contains(element) {
+                self.lacking_since.remove(element);
+            } else if proof.lines[1] < read.lines[0] {
+                self.lacking_since.entry(element.clone()).or_insert(read.lines[0]);
+            }
+        }
+    }
+
     /// The reads that were invoked after the deadline. Only they prove anything wrong.
     fn late_reads(&self, deadline_ns: Option<u64>) -> impl Iterator<Item = &Access> {
         self.reads.values().filter(move |it| deadline_ns.is_some_and(|at| it.invoked_ns >= at))

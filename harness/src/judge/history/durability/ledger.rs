@@ -18,6 +18,8 @@ const WAIT_MIN: Duration = Duration::from_millis(500);
 #[derive(Default)]
 pub struct Ledger {
     pub has_lists: bool,
+    /// Whether the isolation level lets a read return a write that never commits.
+    pub has_dirty_reads: bool,
     pub by_key: BTreeMap<Value, Key>,
     pub last_write_ns: u64,
     /// The nodes that should serve final reads.
@@ -54,22 +56,40 @@ impl Ledger {
         for Step { is_write, key, value } in steps(&event.value) {
             let key = self.by_key.entry(key.clone()).or_default();
             match (event.kind, is_write) {
-                (EventKind::Invoke, true) if !self.has_lists => {
-                    _ = key.written.insert(value.clone())
+                (EventKind::Invoke | EventKind::Info, true) => {
+                    key.written.extend((!self.has_lists).then(|| value.clone()));
+                    key.indeterminate.insert(value.clone(), operation.with(value));
                 }
+                (EventKind::Fail, true) => _ = key.indeterminate.remove(value),
                 (EventKind::Ok, true) => {
+                    key.indeterminate.remove(value);
                     if !self.has_lists {
                         key.acknowledged.clear();
                     }
                     key.acknowledged.push(operation.with(value));
                     self.last_write_ns = operation.completed_ns;
                 }
-                // A fault may have lost what a read before the last heal has shown.
-                (EventKind::Ok, false) if operation.invoked_ns >= healed_ns.unwrap_or(0) => {
-                    key.reads.remove(&None);
-                    key.reads.insert(node.map(str::to_owned), operation.with(value));
+                (EventKind::Ok, false) => {
+                    let read = operation.with(value);
+                    key.observe_read(&read, self.has_lists, !self.has_dirty_reads);
+                    // A fault may have lost what a read before the last heal has shown.
+                    if operation.invoked_ns >= healed_ns.unwrap_or(0) {
+                        key.reads.remove(&None);
+                        key.reads.insert(node.map(str::to_owned), read);
+                    }
                 }
                 _ => {}
+            }
+        }
+    }
+
+    /// Demands the indeterminate writes that a read has returned, like acknowledged ones.
+    pub fn add_observed(&mut self) {
+        for key in self.by_key.values_mut() {
+            key.observed.retain(|value, _| key.indeterminate.contains_key(value));
+            let writes = key.observed.keys().map(|value| key.indeterminate[value].clone());
+            if self.has_lists || key.acknowledged.is_empty() {
+                key.acknowledged.extend(writes);
             }
         }
     }

@@ -1,5 +1,5 @@
 //! The check `durability`: after the last heal, every node that serves reads shows each
-//! acknowledged write, and the nodes agree.
+//! write that was acknowledged or that a committed read returned, and the nodes agree.
 //!
 //! If reads may be stale, no other check can tell a lost write from a late one. Clients repeat a
 //! final read that lacks a write or contradicts another node until a deadline, so the last read of
@@ -14,7 +14,6 @@ mod verdict;
 use std::sync::Arc;
 
 use checker::history::EventKind;
-use results::evidence::Evidence;
 use results::history::HistorySource;
 use results::{Check, CheckVerdict, Span};
 
@@ -22,6 +21,7 @@ use super::accesses::{self, Servers};
 use super::events;
 use super::tally::Origin;
 use super::transactions::Kind;
+use crate::judge::finding::Checked;
 use crate::judge::watch::Watch;
 use crate::judge::{HistoryJudged, JudgeError};
 use crate::manifest::NodeReads;
@@ -48,12 +48,14 @@ pub struct Deadline {
 pub fn of_transactions(
     source: &HistorySource,
     kind: Kind,
+    has_dirty_reads: bool,
     deadline: Deadline,
     node_reads: Option<&NodeReads>,
     watch: &Arc<Watch>,
-) -> Result<Vec<Check>, JudgeError> {
+) -> Result<Vec<Checked>, JudgeError> {
     let nodes = node_reads.iter().flat_map(|it| &it.nodes).map(ToString::to_string).collect();
-    let mut ledger = Ledger { has_lists: kind != Kind::Registers, nodes, ..Ledger::default() };
+    let mut ledger =
+        Ledger { has_lists: kind != Kind::Registers, has_dirty_reads, nodes, ..Ledger::default() };
     let mut servers = Servers::open(source.name());
     let stopped = accesses::scan(DURABILITY, source, watch, |event, operation| {
         let is_pinned = node_reads.is_some_and(|it| operation.invoked_ns >= it.since);
@@ -62,14 +64,18 @@ pub fn of_transactions(
         ledger.observe_transaction(event, operation, node.as_deref(), deadline.healed_ns);
     })?;
     if let Some(check) = stopped {
-        return Ok(vec![check]);
+        return Ok(vec![check.into()]);
     }
 
+    ledger.add_observed();
     let mut limits = ledger.not_covered();
     if kind == Kind::Registers {
         limits.push("an overwrite of a register that every node has lost".to_owned());
     }
-    Ok([verdict::of(&ledger, deadline)].into_iter().chain(Check::not_covered(&limits)).collect())
+    Ok([verdict::of(&ledger, deadline)]
+        .into_iter()
+        .chain(Check::not_covered(&limits).map(Checked::from))
+        .collect())
 }
 
 /// Judges a history of `write-verify`. Without its run's deadline, the repeated reads show it.
@@ -89,16 +95,20 @@ pub fn judge(
     })?;
 
     let checks = if let Some(check) = stopped {
-        vec![check]
+        vec![check.into()]
     } else if ledger.written().next().is_none() {
         let advice = "Read the writes' errors in the history. If a command line exits with 0 but its outcome is unknown, its output varies: give `write.ok` a pattern for success.";
         vec![
             Check::new(DURABILITY, CheckVerdict::Unknown, "no write was acknowledged")
-                .with_advice(advice),
+                .with_advice(advice)
+                .into(),
         ]
     } else {
         let check = verdict::of(&ledger, deadline.unwrap_or_else(|| ledger.evident_deadline()));
-        [check].into_iter().chain(Check::not_covered(&ledger.not_covered())).collect()
+        [check]
+            .into_iter()
+            .chain(Check::not_covered(&ledger.not_covered()).map(Checked::from))
+            .collect()
     };
 
     let mut stats = tally.stats();
@@ -107,10 +117,9 @@ pub fn judge(
 }
 
 /// Tells the user of a store that is not linearizable how to select this check alone.
-pub fn mention_eventual_reads(check: &mut Check) {
-    if check.name == "linearizable"
-        && Evidence::of(check).anomaly.is_some_and(|it| it == "stale-read")
-    {
+pub fn mention_eventual_reads(check: &mut Checked) {
+    let anomaly = check.findings().first().map(|it| it.signature.anomaly());
+    if check.name == "linearizable" && anomaly == Some("stale-read") {
         check.reason += ". If the store allows stale reads, set `promises.reads = \"eventual\"`, \
                          which checks only durability and convergence";
     }

@@ -40,6 +40,8 @@ const LIST_CASES: &[Case] = &[
     ("9 n1 [1,2]", "Unknown"),
     ("39 n2 [1]; 40 n1 [1,2]", "Unknown"),
     ("21 n1 [1,2]; 40 n1 [2]", "lost-append"),
+    // The append of 3 is indeterminate until a read returns it.
+    ("5 n1 [1,2,3]; 40 n1 [1,2]", "lost-append"),
     ("40 n2 null; 41 n1 [1,2]", "diverged-replicas"),
     ("40 n1 [1,2]; 40 n2 [1,2,3]", "diverged-replicas"),
     ("40 n1 [1]; 40 n2 [2]", "lost-append (split)"),
@@ -79,25 +81,31 @@ fn history(workload: Workload, keys: &[(String, &str)]) -> History {
 const DEADLINE: Deadline =
     Deadline { healed_ns: Some(10 * SECOND), within: Span(Duration::from_secs(30)) };
 
-fn judged(workload: Workload, keys: &[(String, &str)]) -> Vec<Check> {
+fn judged(workload: Workload, keys: &[(String, &str)]) -> Vec<Checked> {
     let reads = NodeReads { since: 20 * SECOND, nodes: vec!["n1".into(), "n2".into()] };
     history(workload, keys).judged(|source, watch| match workload {
         Workload::WriteVerify => judge(source, Some(DEADLINE), Origin::File, watch).unwrap().checks,
         Workload::Transactions(kind) => {
-            of_transactions(source, kind, DEADLINE, Some(&reads), watch).unwrap()
+            of_transactions(source, kind, false, DEADLINE, Some(&reads), watch).unwrap()
         }
     })
 }
 
-fn outcome(check: &Check) -> String {
-    match Findings::of(check) {
-        Some(found) => Vec::from_iter(found.all.iter().map(|it| it.signature.cause())).join(", "),
-        None => format!("{:?}", check.verdict),
+fn outcome(check: &Checked) -> String {
+    match check.findings() {
+        [] => format!("{:?}", check.verdict),
+        all => Vec::from_iter(all.iter().map(|it| it.signature.cause())).join(", "),
     }
 }
 
 fn all_cases() -> impl Iterator<Item = (Workload, &'static [Case])> {
     REGISTERS.map(|it| (it, REGISTER_CASES)).into_iter().chain([(LISTS, LIST_CASES)])
+}
+
+#[test]
+fn a_lost_append_dates_from_the_first_read_that_lacks_it() {
+    let checks = judged(LISTS, &[("x".into(), "5 n1 [1,2]; 6 n1 [1]; 40 n1 [1]")]);
+    assert_eq!(checks[0].findings()[0].onset_line, Some(9));
 }
 
 #[test]
@@ -115,7 +123,7 @@ fn the_verdict_names_disagreeing_and_unread_nodes() {
     let checks =
         judged(LISTS, &[("x".into(), "40 n1 [1,2]; 40 n2 [1]"), ("y".into(), "21 n1 [1,2]")]);
     assert!(checks[0].reason.contains("x has 2 at n1, lacks 2 at n2"), "{checks:?}");
-    assert_eq!(Findings::of(&checks[0]).unwrap().all[0].nodes, ["n1".into(), "n2".into()].into());
+    assert_eq!(checks[0].findings()[0].nodes, ["n1".into(), "n2".into()].into());
     assert!(checks[1].reason.starts_with("1 of 2 keys at n2"), "{checks:?}");
 }
 
@@ -127,8 +135,9 @@ fn without_reads_at_each_node_the_last_read_decides() {
         ("40 n1 [1,2]; 41 n2 []", DEADLINE, "lost-append"),
         ("41 n2 []", unsettled, "Unknown"),
     ] {
-        let checks = history(LISTS, &[("x".into(), reads)])
-            .judged(|source, watch| of_transactions(source, Kind::Lists, deadline, None, watch));
+        let checks = history(LISTS, &[("x".into(), reads)]).judged(|source, watch| {
+            of_transactions(source, Kind::Lists, false, deadline, None, watch)
+        });
         assert_eq!(outcome(&checks.unwrap()[0]), expected, "{reads}");
     }
 }
@@ -147,7 +156,7 @@ fn a_history_on_further_keys_adds_its_findings_after_the_earlier_ones() {
                 is_partial |= alone == "Unknown";
                 keys.push((key, reads));
 
-                let found = Findings::of(&judged(workload, &keys)[0]);
+                let found = Findings::of(&judged(workload, &keys).remove(0).store());
                 let listed = found.iter().flat_map(|it| &it.all);
                 let listed = listed
                     .map(|it| format!("{} {}", it.signature, String::from_iter(it.keys.clone())));
@@ -178,5 +187,5 @@ fn a_value_that_nobody_wrote_counts_even_if_it_disappears() {
 fn the_first_symptom_is_the_read_since_which_a_node_lacks_the_key() {
     let reads = "21 n1 null; 22 n2 null; 23 n1 1; 40 n2 null";
     let checks = judged(Workload::WriteVerify, &[("x".into(), reads)]);
-    assert_eq!(Findings::of(&checks[0]).unwrap().all[0].onset_line, Some(10));
+    assert_eq!(checks[0].findings()[0].onset_line, Some(10));
 }

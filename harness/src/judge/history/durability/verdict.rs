@@ -10,7 +10,7 @@ use results::{Check, CheckVerdict, Span};
 use super::key::{Anomaly, Key, State};
 use super::ledger::Ledger;
 use super::{DURABILITY, Deadline};
-use crate::judge::finding::{Examined, Finding, Findings};
+use crate::judge::finding::{Checked, Examined, Finding, Findings};
 use crate::judge::history::accesses::{Access, at, key_name};
 use crate::time::nanos;
 
@@ -24,7 +24,7 @@ struct Totals {
     diverged_keys: usize,
 }
 
-pub fn of(ledger: &Ledger, Deadline { healed_ns, within }: Deadline) -> Check {
+pub fn of(ledger: &Ledger, Deadline { healed_ns, within }: Deadline) -> Checked {
     let has_lists = ledger.has_lists;
     let deadline_ns =
         healed_ns.map(|it| it.max(ledger.last_write_ns).saturating_add(nanos(within.0)));
@@ -74,7 +74,7 @@ pub fn of(ledger: &Ledger, Deadline { healed_ns, within }: Deadline) -> Check {
             rest: format!("{count} of {} keys, which no final read decided", totals.keys),
         },
     };
-    if let Some(violation) = (Findings { all: all.collect(), examined }).into_check() {
+    if let Some(violation) = (Findings { all: all.collect(), examined }).violated() {
         return violation;
     }
 
@@ -87,14 +87,14 @@ pub fn of(ledger: &Ledger, Deadline { healed_ns, within }: Deadline) -> Check {
             Some(_) => "no read of it succeeded at the recovery limit",
             None => "the run ended early, or the host was too busy",
         };
-        return Check::new(DURABILITY, CheckVerdict::Unknown, format!("{doubt}, but {why}"));
+        return Check::new(DURABILITY, CheckVerdict::Unknown, format!("{doubt}, but {why}")).into();
     }
 
     let reason = match has_lists {
         true => format!("reads show all {writes} acknowledged appends"),
         false => format!("final reads agree on all {} written keys", totals.keys),
     };
-    Check::new(DURABILITY, CheckVerdict::Valid, reason)
+    Check::new(DURABILITY, CheckVerdict::Valid, reason).into()
 }
 
 fn finding(name: &Value, key: &Key, anomaly: &Anomaly<'_>, totals: &Totals) -> Finding {
@@ -108,6 +108,9 @@ fn finding(name: &Value, key: &Key, anomaly: &Anomaly<'_>, totals: &Totals) -> F
         _ => has_lists.then_some(&write.value),
     };
 
+    let observed = key.observed.get(&write.value);
+    let proof = if observed.is_some() { "read" } else { "acknowledged" };
+
     let (cause, headline, mut reason) = match anomaly {
         Anomaly::Diverged { .. } => (
             "diverged-replicas".to_owned(),
@@ -116,7 +119,7 @@ fn finding(name: &Value, key: &Key, anomaly: &Anomaly<'_>, totals: &Totals) -> F
         ),
         _ => (
             format!("lost-{f}"),
-            format!("Lost {f} on {on}: {} was acknowledged, but is missing.", write.value),
+            format!("Lost {f} on {on}: {} was {proof}, but is missing.", write.value),
             format!("Final reads still lack {lost_writes} of {writes} {units} {since}."),
         ),
     };
@@ -125,17 +128,22 @@ fn finding(name: &Value, key: &Key, anomaly: &Anomaly<'_>, totals: &Totals) -> F
         reason += &format!(" No node has all appends: {on} {}.", disagreement(key, element));
     }
 
-    let reads = key.reads.iter().map(|(node, read)| match element {
-        Some(element) => read.cite_element(name, node.as_deref(), element),
-        None => read.cite_read(name, node.as_deref()),
-    });
-    let cited = std::iter::once(write.cite_write(f, name)).chain(reads);
+    let cite_read = |node: Option<&str>, read: &Access| match element {
+        Some(element) => read.cite_element(name, node, element),
+        None => read.cite_read(name, node),
+    };
+    let mut cited = vec![write.cite_write(f, name, if observed.is_some() { "info" } else { "ok" })];
+    cited.extend(observed.map(|read| cite_read(None, read)));
+    cited.extend(key.reads.iter().map(|(node, read)| cite_read(node.as_deref(), read)));
     let mut evidence = Evidence::of_calls(cited);
     (evidence.anomaly, evidence.circumstance) = (Some(cause), is_split.then(|| "split".to_owned()));
 
     let mut finding = Finding::of_anomaly(DURABILITY, reason, evidence).with_headline(&headline);
     finding.nodes.extend(key.reads.keys().flatten().map(NodeId::new));
-    finding.onset_line = key.missing_since.values().min().copied();
+    finding.onset_line = match anomaly {
+        Anomaly::Lost { .. } if has_lists => key.lacking_since.get(&write.value).copied(),
+        _ => key.missing_since.values().min().copied(),
+    };
     finding
 }
 

@@ -33,7 +33,7 @@ use super::init::Init;
 use super::model::{Model, renamed};
 use super::tally::Tally;
 use crate::judge::JudgeError;
-use crate::judge::finding::Findings;
+use crate::judge::finding::{Checked, Findings};
 use crate::judge::watch::Watch;
 use buffered::Rules;
 use format_quirks::FormatQuirks;
@@ -132,30 +132,37 @@ impl Judged {
     }
 
     /// The checks and harness failures. `entries` annotates operations with their log entries.
-    pub fn checks(&self, watch: &Watch, entries: &Entries) -> (Vec<Check>, Vec<HarnessFailure>) {
+    pub fn checks(&self, watch: &Watch, entries: &Entries) -> (Vec<Checked>, Vec<HarnessFailure>) {
         let mut first = match &self.verdict {
             Some(Verdict::Violation(_)) if self.tally.lacks_causes => findings::of_open_question(
                 "the operations are not linearizable, but the file is truncated, and the \
                  missing events may explain them",
-            ),
+            )
+            .into(),
             Some(Verdict::Valid(_)) if self.tally.invoked == 0 && self.tally.skipped > 0 => {
-                findings::of_other_processes(self.tally.skipped)
+                findings::of_other_processes(self.tally.skipped).into()
             }
             // Linearizability is prefix-closed, so a violation in a prefix is final.
             Some(Verdict::Violation(_)) => {
-                self.findings(entries).into_check().expect("it has that violation")
+                self.findings(entries).violated().expect("it has that violation")
             }
-            Some(Verdict::Valid(stats)) => findings::of_valid(stats, self.extent, watch.ended()),
-            Some(Verdict::Unknown(it)) => findings::of_unknown(it, self.extent, watch.ended()),
-            None if matches!(self.verification, Some(Err(_))) => findings::of_contradiction(),
-            None => findings::of_no_verdict(watch.ended(), "the history was read"),
+            Some(Verdict::Valid(stats)) => {
+                findings::of_valid(stats, self.extent, watch.ended()).into()
+            }
+            Some(Verdict::Unknown(it)) => {
+                findings::of_unknown(it, self.extent, watch.ended()).into()
+            }
+            None if matches!(self.verification, Some(Err(_))) => {
+                findings::of_contradiction().into()
+            }
+            None => findings::of_no_verdict(watch.ended(), "the history was read").into(),
         };
         if let Some(note) = &self.note {
             first.reason += &format!("; {note}");
         }
         match &self.verification {
             None => (vec![first], Vec::new()),
-            Some(Ok(verified)) => (vec![first, verified.clone()], Vec::new()),
+            Some(Ok(verified)) => (vec![first, verified.clone().into()], Vec::new()),
             Some(Err(failure)) => (vec![first], vec![failure.clone()]),
         }
     }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use results::evidence::Evidence;
 use results::fault_group::Group;
 use results::fault_log::{FaultParams, LinkEffect, LinkShape};
 use results::link::Link;
@@ -106,7 +105,7 @@ pub fn crash(finding: &Finding, manifest: &Manifest) -> Option<String> {
         return None;
     }
 
-    let evidence = Evidence::of(&finding.check);
+    let evidence = &finding.evidence;
     let log = evidence.records().first().map(|it| it.log_tail.join("\n")).unwrap_or_default();
     let is_exit = finding.check.name == "unexpected-exit";
     let is_logged = |it: &&str| {

@@ -3,46 +3,33 @@
 //! The coordinator records the conditions that it can observe, such as a missing leader. The others
 //! follow from the history. An unmet condition is a violation only if the system is to blame.
 
-use std::time::Duration;
+use std::collections::BTreeMap;
 
 use protocol::NodeId;
-use results::manifest::{Recovery, RunOutcome};
+use results::evidence::Evidence;
+use results::manifest::Recovery;
 use results::scenario::Mode;
 use results::{Check, CheckVerdict};
 use serde_json::json;
 
-use super::activity::{Activity, Kind};
-use crate::host::suspensions;
+use super::wait::{later_wait, why_undecided};
+use super::{QUOTED_MAX, Report, Scope, Symptom};
 use crate::judge::compat;
-use crate::judge::finding::{Examined, Finding, Findings};
-use crate::judge::signature::Signature;
+use crate::judge::finding::Finding;
+use crate::judge::run::activity::{Activity, Kind};
+use crate::judge::run::parts;
 use crate::manifest::LivenessFailure::{self, ClosedPort, RefusedOperation, UnresponsiveNode};
-use crate::manifest::{Absences, Manifest, Part, Periods, Response, Responses, Service, Unhealthy};
+use crate::manifest::{
+    Absences, Manifest, Part, Periods, Response, Responses, Service, Silence, UnfinishedStep,
+    Unhealthy,
+};
 use crate::nemesis::heuristics::Heuristic;
 use crate::words::plural;
-
-/// With a higher percentage of late probes, the host was too busy to prove a lack of progress.
-pub(super) const LATE_PERCENT_MAX: u64 = 5;
-/// If the harness was suspended for longer after the last heal, its final observations may be
-/// incomplete.
-const SUSPENSION_MAX_NS: u64 = 1_000_000_000;
-
-/// The fewest probes that show whether the host was responsive.
-const PROBES_MIN: u64 = 20;
-
-/// A lack of progress is a violation only if the wait was at least this many election timeouts
-/// long.
-pub const ELECTIONS_MIN: u32 = 20;
-
-/// The wait must also span this many operation timeouts, because requests from before the heal may
-/// block clients for that long.
-pub const OP_TIMEOUTS_MIN: u32 = 2;
 
 /// The check that a healed cluster makes progress.
 pub const LIVENESS: &str = "liveness";
 
-/// A field of the check's evidence, set if every node was running at the end of the recovery. A
-/// crash then cannot explain the lack of progress.
+/// A field of the check's evidence, set if every node was running at the end of the recovery.
 pub const WERE_ALL_RUNNING: &str = "were_all_running";
 
 /// An operation kind with fewer failures than this counts as untried. Blaming the system takes
@@ -53,16 +40,16 @@ const FAILURES_TO_BLAME: u64 = 20;
 /// The harness may learn of a passed health check this much later.
 const HEALTH_DELAY_NS: u64 = 1_500_000_000;
 
-/// The maximum number of distinct errors that a violation quotes.
-const QUOTED_MAX: usize = 3;
+/// The unmet conditions of one node, or of the cluster.
+type Conditions = Vec<(LivenessFailure, String)>;
 
 /// Work that succeeded before the last heal, and not after it.
 #[derive(Default)]
 pub struct Shortfall {
-    /// The conditions for which the system is to blame.
-    pub blamed: Vec<(LivenessFailure, String)>,
+    /// The conditions for which the system is to blame, by node.
+    blamed: BTreeMap<Option<NodeId>, Conditions>,
     /// The conditions that may also be due to the system's design or to a mistake in the test.
-    pub doubts: Vec<String>,
+    doubts: BTreeMap<Option<NodeId>, Vec<String>>,
     /// The operation kinds with too few attempts for a verdict.
     pub untried: Vec<String>,
 }
@@ -76,7 +63,7 @@ impl Shortfall {
             return shortfall;
         };
         if manifest.internal.commands.is_none() {
-            let parts = super::parts::of(manifest);
+            let parts = parts::of(manifest);
             let is_built_in = |it: &Part| workloads::catalogue::named(&it.workload).is_some();
             for kind in &activity.kinds {
                 shortfall.add_operation(kind, is_built_in(&parts[kind.part]));
@@ -97,19 +84,30 @@ impl Shortfall {
             // If no command ever worked, the run is vacuous instead.
             let had_worked = manifest.internal.commands.as_ref().is_some_and(|it| it.worked > 0);
             if service.is_late {
-                shortfall
-                    .doubts
-                    .push("the nodes served again only after the recovery limit".into());
+                shortfall.doubt("the nodes served again only after the recovery limit".into());
             } else if had_worked && has_faults && service.served_again.is_empty() {
                 let why = "no command both used a node and succeeded after the last heal";
-                shortfall.doubts.push(why.into());
+                shortfall.doubt(why.into());
             }
         }
         shortfall
     }
 
-    fn add(&mut self, is_blamed: bool, failure: LivenessFailure, condition: String) {
-        if is_blamed { self.blamed.push((failure, condition)) } else { self.doubts.push(condition) }
+    fn add(
+        &mut self,
+        is_blamed: bool,
+        node: Option<&NodeId>,
+        failure: LivenessFailure,
+        why: String,
+    ) {
+        match is_blamed {
+            true => self.blamed.entry(node.cloned()).or_default().push((failure, why)),
+            false => self.doubts.entry(node.cloned()).or_default().push(why),
+        }
+    }
+
+    fn doubt(&mut self, why: String) {
+        self.doubts.entry(None).or_default().push(why);
     }
 
     /// Records an operation kind that no longer succeeds after the last heal. A user's workload may
@@ -129,7 +127,7 @@ impl Shortfall {
             1..FAILURES_MIN => self.untried.push(format!("`{name}`")),
             failed => self.add(
                 is_built_in && failed >= FAILURES_TO_BLAME,
-                RefusedOperation,
+ None,               RefusedOperation,
                 format!("none of {failed} operations `{name}` succeeded after the last heal ({last_error})"),
             ),
         }
@@ -138,7 +136,7 @@ impl Shortfall {
     fn add_keys(&mut self, unreadable: &[String]) {
         if let Some(first) = unreadable.first() {
             let keys = plural(unreadable.len() as u64, "key");
-            self.doubts.push(format!(
+            self.doubt(format!(
                 "after the last heal, every operation failed on {keys}, such as {first}"
             ));
         }
@@ -154,7 +152,12 @@ impl Shortfall {
                 latest_first_ns.saturating_sub(HEALTH_DELAY_NS) > undisturbed_until;
 
             let why = format!("{node} has not passed its health check again: {output}");
-            self.add(waited_ns / 2 >= *first_ns && !may_be_standby, UnresponsiveNode, why);
+            self.add(
+                waited_ns / 2 >= *first_ns && !may_be_standby,
+                Some(node),
+                UnresponsiveNode,
+                why,
+            );
         }
         self.add_closed(&absences.closed, false);
 
@@ -166,7 +169,7 @@ impl Shortfall {
     fn add_closed(&mut self, nodes: &[NodeId], is_blamed: bool) {
         for node in nodes {
             let why = format!("{node} listened before the faults, and no longer does");
-            self.add(is_blamed, ClosedPort, why);
+            self.add(is_blamed, Some(node), ClosedPort, why);
         }
     }
 
@@ -189,7 +192,7 @@ impl Shortfall {
                 }
             };
             let is_blamed = is_bound && is_built_in && do_others_answer;
-            self.add(is_blamed, UnresponsiveNode, format!("{node} {condition}"));
+            self.add(is_blamed, Some(node), UnresponsiveNode, format!("{node} {condition}"));
         }
     }
 
@@ -203,14 +206,14 @@ impl Shortfall {
                 0 => self.untried.push(name.clone()),
                 // Do not blame the system, even if the command got no reply: the command may be a
                 // blocking read for which no data is left.
-                failed => self.doubts.push(format!(
+                failed => self.doubt(format!(
                     "{name} did not succeed in {} after the last heal ({last_error})",
                     plural(failed, "invocation")
                 )),
             }
         }
         if service.is_unanswered && !self.doubts.is_empty() {
-            self.doubts.push("no node answered a command".to_owned());
+            self.doubt("no node answered a command".to_owned());
         }
 
         // A node with a closed port may be a standby that listens only when it is active. It is
@@ -226,7 +229,7 @@ impl Shortfall {
                 .iter()
                 .any(|it| it.name == *name && it.before_heal.ok > 0 && it.after_heal.failed > 0)
             {
-                self.doubts.push(format!("{name} got no reply after the last heal"));
+                self.doubt(format!("{name} got no reply after the last heal"));
             }
         }
 
@@ -241,165 +244,219 @@ impl Shortfall {
     }
 }
 
-/// The check.
-pub fn check(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) -> Check {
+/// The symptoms after the last heal.
+pub fn report(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) -> Report {
+    let mut symptoms = Vec::from_iter(unfinished_step(manifest));
     let Some(recovery) = &manifest.recovery else {
         let reason = "the run ended before the recovery phase";
-        return Check::new(LIVENESS, CheckVerdict::Skipped, reason);
+        return Report { symptoms, ..Check::new(LIVENESS, CheckVerdict::Skipped, reason).into() };
     };
-    let (failures, unmet): (Vec<_>, Vec<_>) = if recovery.unmet.is_empty() {
-        shortfall.blamed.iter().cloned().unzip()
-    } else {
-        let failures = manifest.internal.service.as_ref().map(|it| it.unmet.clone());
-        (failures.unwrap_or_default(), recovery.unmet.clone())
-    };
-    if !unmet.is_empty() {
-        let check = stuck(manifest, activity, &Recovery { unmet, ..recovery.clone() });
-        return match check.verdict {
-            CheckVerdict::Violation => finding(check, &failures).into_check(Examined::Whole),
-            _ => check,
-        };
+    let waited_s = recovery.waited_ns as f64 / 1e9;
+
+    symptoms.extend(unmet(manifest, activity, recovery));
+    for (node, conditions) in &shortfall.blamed {
+        let (failures, unmet): (Vec<_>, Vec<_>) = conditions.iter().cloned().unzip();
+        let recovery = Recovery { unmet, ..recovery.clone() };
+        symptoms.push(stuck(manifest, activity, &recovery, node.as_ref(), &failures));
     }
-    if let Some(check) = hung_nodes(manifest, recovery).or_else(|| blocked_kinds(manifest)) {
-        return check;
+    symptoms.extend(manifest.silences().filter_map(|it| silent(manifest, recovery, it)));
+
+    // Such an outage would explain every timeout, and nothing else may show that a node hangs.
+    let down = Vec::from_iter(manifest.internal.service.iter().flat_map(|it| &it.down));
+    let is_lost = manifest.internal.quorum.iter().any(|it| it.is_lost(&down));
+    if !recovery.unmet.is_empty() && (is_lost || manifest.is_refusing()) {
+        for node in manifest.deadlocked().filter(|it| !manifest.refusing().contains(it)) {
+            let reason = format!("{node} may hang");
+            let symptom = Symptom::unproven(manifest, Scope::Node(node.clone()), LIVENESS, reason);
+            symptoms.push(Symptom { needs_quorum: false, ..symptom });
+        }
     }
 
-    let waited_s = recovery.waited_ns as f64 / 1e9;
-    if !shortfall.doubts.is_empty() {
-        let reason = format!("{}; the wait lasted {waited_s:.1} s", shortfall.doubts.join("; "));
-        return Check::new(LIVENESS, CheckVerdict::Unknown, reason).with_advice(
+    for (node, doubts) in &shortfall.doubts {
+        let reason = format!("{}; the wait lasted {waited_s:.1} s", doubts.join("; "));
+        let scope = node.clone().map_or(Scope::Unknown, Scope::Node);
+        symptoms.push(Symptom::unproven(manifest, scope, LIVENESS, reason).with_advice(
             "`whitewater logs` has the output of the nodes and the commands. Raise --recovery-limit \
              for a slow system. A backup must answer requests, if only with an error. With test \
              commands, a node that fails `commands.ready` is a violation.",
-        );
+        ));
     }
+
     let is_only_ready = manifest.internal.commands.is_some()
         && manifest.internal.service.as_ref().is_none_or(|it| it.served_again.is_empty());
     let what = if is_only_ready { "all nodes were ready" } else { "progress" };
-    Check::new(LIVENESS, CheckVerdict::Valid, format!("{what} {waited_s:.2} s after the last heal"))
+    let reason = format!("{what} {waited_s:.2} s after the last heal");
+    Report { symptoms, ..Check::new(LIVENESS, CheckVerdict::Valid, reason).into() }
 }
 
-/// A finding for each node that stayed silent while the others served.
-fn hung_nodes(manifest: &Manifest, recovery: &Recovery) -> Option<Check> {
-    let mut all = Vec::new();
-    for silence in manifest.silences().filter(|it| it.kind.is_none()) {
-        let Some(waited_ns) = silence.overdue_ns else { continue };
-        let reason = format!(
-            "{silence}, although it was asked for {:.0} s after the last heal",
-            waited_ns as f64 / 1e9
-        );
-        let may_be_starting = Some(waited_ns / 2) < manifest.times.ready;
-        let doubt =
-            may_be_starting.then(|| "that is less than twice the first startup time".to_owned());
-        if let Some(why) =
-            doubt.or(why_undecided(manifest, &later_wait(manifest, recovery, waited_ns)))
-        {
-            return Some(Check::new(
-                LIVENESS,
-                CheckVerdict::Unknown,
-                format!("{reason}; but {why}"),
-            ));
+/// The conditions that the coordinator awaited in vain. Those of single nodes come last.
+fn unmet(manifest: &Manifest, activity: &Activity, recovery: &Recovery) -> Vec<Symptom> {
+    let service = manifest.internal.service.clone().unwrap_or_else(|| Service {
+        lagging: compat::lagging_nodes(&recovery.unmet),
+        ..Service::default()
+    });
+    let first = recovery.unmet.len().saturating_sub(service.lagging.len());
+    let mut symptoms = Vec::new();
+    if first > 0 {
+        symptoms.push(stuck(manifest, activity, recovery, None, &service.unmet));
+    }
+
+    // Some systems answer `status` only with a quorum, but then no node does.
+    let silent_count = service.unmet.iter().filter(|it| **it == UnresponsiveNode).count();
+    let does_any_answer = manifest.internal.commands.is_none()
+        && silent_count + service.down.len() < manifest.nodes.len();
+
+    for (at, node) in (first..recovery.unmet.len()).zip(&service.lagging) {
+        let own = Recovery { unmet: vec![recovery.unmet[at].clone()], ..recovery.clone() };
+        let failures = service.unmet.get(at..=at).unwrap_or_default();
+        let mut symptom = stuck(manifest, activity, &own, Some(node), failures);
+        let is_own_fault = match failures {
+            [UnresponsiveNode] => does_any_answer,
+            // A leader that refuses requests still replicates.
+            _ => manifest.is_refusing() && !service.unmet.contains(&LivenessFailure::NoLeader),
+        };
+        symptom.needs_quorum = !(is_own_fault && symptom.is_proven);
+
+        if manifest.internal.commands.is_none() {
+            symptom.found.check.reason.insert_str(0, &format!("{node} made "));
+            if symptom.is_proven && first == 0 {
+                symptom.found = symptom.found.with_headline(&format!(
+                    "Lagging replica: after the last heal the cluster served clients, but by \
+                     `status` {node} did not catch up."
+                ));
+            }
         }
-
-        let were_all_running =
-            manifest.exits.iter().all(|it| Some(it.time) < manifest.times.healed_at);
-        let check = Check::new(LIVENESS, CheckVerdict::Violation, reason)
-            .with_evidence(json!({ "nodes": [silence.node], WERE_ALL_RUNNING: were_all_running }));
-        all.push(
-            finding(check, &[UnresponsiveNode])
-                .with_headline("Hung node: a node that answered before no longer does."),
-        );
+        symptoms.push(symptom);
     }
-    Findings { all, examined: Examined::Whole }.into_check()
+    symptoms
 }
 
-/// A single kind of request may block by design, so its silence decides nothing.
-fn blocked_kinds(manifest: &Manifest) -> Option<Check> {
-    let overdue = Vec::from_iter(manifest.silences().filter(|it| it.overdue_ns.is_some()));
-    let kind = overdue.first()?.kind.as_ref()?;
-    let clauses = Vec::from_iter(overdue.iter().take(QUOTED_MAX).map(ToString::to_string));
+/// Requests that a node left unanswered until the end, if they were awaited for long enough.
+fn silent(manifest: &Manifest, recovery: &Recovery, silence: &Silence) -> Option<Symptom> {
+    let scope = Scope::Node(silence.node.clone());
+    // A single kind of request may block by design, so its silence decides nothing.
+    if let Some(kind) = &silence.kind {
+        silence.overdue_ns?;
+        return Some(Symptom::unproven(manifest, scope, LIVENESS, silence.to_string()).with_advice(
+            &format!("If the operation blocks by design, set `model.blocking = [{kind:?}]`. If it is only slow, raise --op-timeout."),
+        ));
+    }
 
-    let advice = format!(
-        "If the operation blocks by design, set `model.blocking = [{kind:?}]`. If it is only slow, raise --op-timeout."
+    // No request is repeated after a failed recovery, but the local reads go on.
+    let is_local = silence.local_ns.is_some();
+    let is_cut_short = !recovery.unmet.is_empty() && is_local && silence.proven_ns.is_some();
+    let waited_ns = silence.overdue_ns.or(is_cut_short.then_some(recovery.waited_ns))?;
+    let reason = format!(
+        "{silence}, although it was asked for {:.0} s after the last heal",
+        waited_ns as f64 / 1e9
     );
-    Some(Check::new(LIVENESS, CheckVerdict::Unknown, clauses.join("; ")).with_advice(&advice))
-}
 
-/// A wait that outlasted the recovery, with all probes of the host since the last heal.
-pub(super) fn later_wait(manifest: &Manifest, recovery: &Recovery, waited_ns: u64) -> Recovery {
-    let mut wait = Recovery { waited_ns, ..recovery.clone() };
-    if let Some(all) = manifest.internal.silences.as_ref().filter(|it| it.probes > 0) {
-        (wait.probes, wait.late_probes) = (all.probes, all.late_probes);
+    let doubt = match Some(waited_ns / 2) < manifest.times.ready {
+        true => Some("that is less than twice the first startup time".to_owned()),
+        false => why_undecided(manifest, &later_wait(manifest, recovery, waited_ns)),
+    };
+    if let Some(why) = doubt {
+        let reason = format!("{reason}; but {why}");
+        let symptom = Symptom::unproven(manifest, scope, LIVENESS, reason);
+        return Some(Symptom { needs_quorum: !is_local, ..symptom });
     }
-    wait
+
+    let were_all_running = manifest.exits.iter().all(|it| Some(it.time) < manifest.times.healed_at);
+    let found =
+        hung(&silence.node, reason).with_details(json!({ WERE_ALL_RUNNING: were_all_running }));
+    Some(Symptom { needs_quorum: !is_local, ..Symptom::new(manifest, scope, found) })
 }
 
-/// The unmet conditions are one finding, because each usually follows from those before it. An old
-/// run recorded only their sentences.
-fn finding(mut stuck: Check, failures: &[LivenessFailure]) -> Finding {
-    let anomaly =
-        LivenessFailure::anomaly(failures).unwrap_or_else(|| compat::anomaly_name(&stuck));
-    stuck.add_evidence(|it| it.anomaly = Some(anomaly.clone()));
-    Finding::new(LIVENESS, Signature::new(LIVENESS, anomaly), stuck.reason, stuck.evidence)
+fn unfinished_step(manifest: &Manifest) -> Option<Symptom> {
+    let UnfinishedStep { node, step, time, .. } =
+        manifest.internal.unfinished_step.as_ref().filter(|it| it.is_repeated)?;
+    let reason = format!(
+        "{node} did not finish its step {step}, at {:.3} s, in either of two runs of this seed",
+        *time as f64 / 1e9
+    );
+
+    let found = hung(node, reason).at(Some(node), Some(*time));
+    let symptom = Symptom::new(manifest, Scope::Node(node.clone()), found);
+    Some(Symptom { period: *time..=u64::MAX, needs_quorum: false, ..symptom })
 }
 
-/// The check of a run with unmet conditions.
-fn stuck(manifest: &Manifest, activity: &Activity, recovery: &Recovery) -> Check {
+fn hung(node: &NodeId, reason: String) -> Finding {
+    let anomaly = LivenessFailure::anomaly(&[UnresponsiveNode]);
+    let evidence = update!(Evidence { anomaly, nodes: vec![node.clone()], ..Evidence::default() });
+    Finding::of_anomaly(LIVENESS, reason, evidence)
+        .with_headline("Hung node: a node that answered before no longer does.")
+}
+
+/// The unmet conditions of a node, or of the cluster. They are one symptom, because each usually
+/// follows from those before it.
+fn stuck(
+    manifest: &Manifest,
+    activity: &Activity,
+    recovery: &Recovery,
+    node: Option<&NodeId>,
+    failures: &[LivenessFailure],
+) -> Symptom {
     let (unmet, waited_s) = (recovery.unmet.join("; "), recovery.waited_ns as f64 / 1e9);
     let timeouts = waited_s / (manifest.election_timeout_ms_max() as f64 / 1e3);
-    let lagging = match &manifest.internal.service {
-        Some(service) => service.lagging.clone(),
-        None => compat::lagging_nodes(&recovery.unmet),
-    };
-    let names = Vec::from_iter(lagging.iter().map(|it| it.as_str())).join(" and ");
-    let who = if lagging.is_empty() { String::new() } else { format!("{names} made ") };
     let what = format!(
-        "{who}no progress within {waited_s:.1} s ({timeouts:.0} election timeouts) of the last heal"
+        "no progress within {waited_s:.1} s ({timeouts:.0} election timeouts) of the last heal"
     );
 
     // Nothing shows that such a cluster would have served without the faults.
     let mut heuristics = manifest.scenario.heuristics.iter().flatten();
     let never_served = activity.kinds.iter().all(|it| it.succeeded() == 0)
         && heuristics.any(|it| it == Heuristic::EarlyStart.name());
-    let early = "the cluster never served, and faults preceded its first election (--heuristics no-early-start prevents that)";
+    let doubt = match never_served {
+        true => Some("the cluster never served, and faults preceded its first election (--heuristics no-early-start prevents that)".to_owned()),
+        false => why_undecided(manifest, recovery),
+    };
+    let probes = match manifest.scenario.mode {
+        Mode::Lockstep => "in virtual time".to_owned(),
+        _ => format!("{} probes of the host were on time", recovery.probes),
+    };
+    let reason = match &doubt {
+        None => format!("{what}: {unmet} ({probes}){}", errors(activity)),
+        Some(why) => format!("{what}, but {why}: {unmet}"),
+    };
 
-    let (verdict, reason) =
-        match never_served.then(|| early.into()).or(why_undecided(manifest, recovery)) {
-            None => {
-                let probes = match manifest.scenario.mode {
-                    Mode::Lockstep => "in virtual time".to_owned(),
-                    _ => format!("{} probes of the host were on time", recovery.probes),
-                };
-                (CheckVerdict::Violation, format!("{what}: {unmet} ({probes}){}", errors(activity)))
-            }
-            Some(why) => (CheckVerdict::Unknown, format!("{what}, but {why}: {unmet}")),
-        };
-
-    let mut check = Check::new(LIVENESS, verdict, reason).with_evidence(json!(recovery));
+    let mut details = json!(recovery);
     if manifest.internal.service.as_ref().is_some_and(|it| it.were_all_running) {
-        check.evidence[WERE_ALL_RUNNING] = true.into();
+        details[WERE_ALL_RUNNING] = true.into();
     }
-    // A system with traces implements a protocol that recovers by itself.
-    if let Some(time) = manifest
-        .internal
-        .majority_lost_at
-        .filter(|_| verdict == CheckVerdict::Violation && !manifest.traces)
-    {
-        check = check.with_advice(&format!("The faults left no majority after {:.1} s. If the system then needs an operator by design, set `model.needs_majority = true`.", time as f64 / 1e9));
+    // An old run recorded only the sentences.
+    let anomaly = LivenessFailure::anomaly(failures).unwrap_or_else(|| {
+        compat::anomaly_name(&Check::new(LIVENESS, CheckVerdict::Violation, unmet))
+    });
+    let evidence = update!(Evidence {
+        anomaly: doubt.is_none().then_some(anomaly),
+        nodes: Vec::from_iter(node.cloned()),
+        to_do: advice(manifest, doubt.is_none()),
+        ..Evidence::default()
+    });
+
+    let scope = node.cloned().map_or(Scope::Cluster, Scope::Node);
+    let found = Finding::of_anomaly(LIVENESS, reason, evidence).with_details(details);
+    let healed_at = manifest.times.healed_at.unwrap_or(0);
+    Symptom {
+        period: healed_at..=healed_at.saturating_add(recovery.waited_ns),
+        is_proven: doubt.is_none(),
+        ..Symptom::new(manifest, scope, found)
     }
+}
+
+fn advice(manifest: &Manifest, is_proven: bool) -> Option<String> {
     if manifest.byzantine_leader.is_some() {
-        check = check.with_advice(
-            "Let correct nodes answer clients themselves, or name other nodes with --byzantine.",
+        return Some(
+            "Let correct nodes answer clients themselves, or name other nodes with --byzantine."
+                .into(),
         );
     }
 
-    if lagging.is_empty() || verdict != CheckVerdict::Violation {
-        return check;
-    }
-    check.add_evidence(|it| it.nodes = lagging);
-    check.with_headline(&format!(
-        "Lagging replica: after the last heal the cluster served clients, but by `status` {names} \
-         did not catch up."
+    // A system with traces implements a protocol that recovers by itself.
+    let time = manifest.internal.majority_lost_at.filter(|_| is_proven && !manifest.traces)?;
+    Some(format!(
+        "The faults left no majority after {:.1} s. If the system then needs an operator by design, set `model.needs_majority = true`.",
+        time as f64 / 1e9
     ))
 }
 
@@ -414,79 +471,10 @@ fn errors(activity: &Activity) -> String {
     }
 }
 
-/// Whether the run completed its recovery phase on a responsive host.
-pub fn is_settled(manifest: &Manifest) -> bool {
-    let is_responsive = |recovery: &Recovery| {
-        manifest.scenario.mode == Mode::Lockstep || !has_late_probes(recovery)
-    };
-    manifest.outcome == RunOutcome::Completed
-        && manifest.recovery.as_ref().is_none_or(is_responsive)
-        && suspensions::of(manifest).healed_ns <= SUSPENSION_MAX_NS
-}
-
-fn has_late_probes(recovery: &Recovery) -> bool {
-    recovery.late_probes.saturating_mul(100) > recovery.probes.saturating_mul(LATE_PERCENT_MAX)
-}
-
-/// The reason, if any, why a lack of progress may not be the system's fault.
-pub(super) fn why_undecided(manifest: &Manifest, recovery: &Recovery) -> Option<String> {
-    if let Some(exit) = manifest.exits.iter().find(|exit| exit.excuse.is_some()) {
-        return Some(format!("node {} was down because of the harness or the host", exit.node));
-    }
-    if manifest.internal.unclear_outputs.iter().any(|it| it.while_calm > 0) {
-        return Some("some reads could not be understood: see node-contract".into());
-    }
-    let lost_at = manifest.internal.majority_lost_at.filter(|_| manifest.internal.needs_majority);
-    if lost_at.is_some_and(|at| !manifest.has_hung_before(at)) {
-        return Some("the requested faults left no majority, which the system needs (`model.needs_majority`)".into());
-    }
-    if let Some(breach) = manifest.breaches.first() {
-        return Some(format!(
-            "replies of node {} could not be parsed: see node-contract",
-            breach.node
-        ));
-    }
-    if let Some(leader) = manifest.byzantine_leader.clone() {
-        return Some(format!(
-            "correct nodes leave clients to the leader {leader}, which is Byzantine, and whose \
-             replies clients do not trust"
-        ));
-    }
-
-    let scenario = &manifest.scenario;
-    let timeout = Duration::from_millis(manifest.election_timeout_ms_max());
-    let least = timeout
-        .saturating_mul(ELECTIONS_MIN)
-        .max(scenario.op_timeout.0.saturating_mul(OP_TIMEOUTS_MIN));
-    if Duration::from_nanos(recovery.waited_ns) < least {
-        return Some(format!(
-            "a wait of less than {:.1} s ({ELECTIONS_MIN} election timeouts, {OP_TIMEOUTS_MIN} \
-             operation timeouts) is inconclusive",
-            least.as_secs_f64()
-        ));
-    }
-
-    let suspended_ns = suspensions::of(manifest).healed_ns;
-    if suspended_ns.saturating_mul(100) > recovery.waited_ns.saturating_mul(LATE_PERCENT_MAX) {
-        let suspended_s = suspended_ns as f64 / 1e9;
-        return Some(format!("the harness or the machine was suspended for {suspended_s:.1} s"));
-    }
-
-    let is_responsive = recovery.probes >= PROBES_MIN && !has_late_probes(recovery);
-    // Virtual time does not depend on the machine's speed.
-    let is_responsive = is_responsive || scenario.mode == Mode::Lockstep;
-    (!is_responsive).then(|| {
-        format!(
-            "the machine may have been too busy ({} of {} probes were late; at least \
-             {PROBES_MIN} probes are needed)",
-            recovery.late_probes, recovery.probes
-        )
-    })
-}
-
 #[cfg(test)]
 mod tests {
-    use results::evidence::Evidence;
+    use std::time::Duration;
+
     use results::manifest::UnexpectedExit;
 
     use super::*;
@@ -495,6 +483,10 @@ mod tests {
 
     fn liveness(manifest: &Manifest) -> Check {
         check(manifest, &Activity::default(), &Shortfall::default())
+    }
+
+    fn check(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) -> Check {
+        super::super::conclude(report(manifest, activity, shortfall)).store()
     }
 
     fn exit(excuse: Option<&str>) -> UnexpectedExit {
@@ -553,7 +545,8 @@ mod tests {
         assert!(one.headline().unwrap().contains("n3 did not catch up"), "{one:?}");
         assert!(one.detail().starts_with("n3 made no progress within"), "{one:?}");
         let two = check(&["n2 does not answer `status`", lags]);
-        assert_eq!(Evidence::of(&two).nodes, ["n2", "n3"].map(NodeId::new));
+        let nodes = two.findings().into_iter().flat_map(|it| Evidence::of(&it).nodes);
+        assert_eq!(Vec::from_iter(nodes), ["n2", "n3"].map(NodeId::new));
         let all = check(&["no node reports being the leader", lags]);
         assert!(all.reason.starts_with("no progress within"), "{all:?}");
     }
@@ -576,7 +569,8 @@ mod tests {
             let mut manifest = manifest();
             manifest.recovery = Some(recovery(&sentences, 30, 600, 0));
             let of_old_run = compat::anomaly_name(&liveness(&manifest));
-            manifest.internal.service = Some(Service { unmet, ..Service::default() });
+            let lagging = compat::lagging_nodes(&manifest.recovery.as_ref().unwrap().unmet);
+            manifest.internal.service = Some(Service { unmet, lagging, ..Service::default() });
             assert_eq!(Evidence::of(&liveness(&manifest)).anomaly, Some(of_old_run));
         }
     }

@@ -1,6 +1,6 @@
 //! `availability`: the majority makes progress while a tolerated minority is down or partitioned.
 
-mod progress;
+mod outages;
 mod windows;
 
 use std::collections::{BTreeSet, HashMap};
@@ -14,16 +14,17 @@ use results::{Check, CheckVerdict, FaultEvent, RunDir, Span};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::integrity::FileDamage;
-use super::liveness::LATE_PERCENT_MAX;
-use crate::judge::finding::{Examined, Finding, Findings};
+use super::wait::LATE_PERCENT_MAX;
+use super::{Report, Scope, Symptom};
+use crate::judge::finding::Finding;
+use crate::judge::run::integrity::FileDamage;
 use crate::manifest::Manifest;
 use crate::nemesis::availability::{OP_TIMEOUT_MIN, Terms};
 use crate::nemesis::heuristics::{Heuristic, Heuristics};
 use crate::nemesis::impact::{NodeSet, members};
 use crate::time::{Nanos, nanos};
 use crate::words::plural;
-use progress::{Attempt, CLASSES, Outage, Progress};
+use outages::{Attempt, CLASSES, Outage, Progress};
 use windows::{Statuses, Window};
 
 /// Names this check for a run with the heuristic `long-outage` that did not request it. Such a run
@@ -37,13 +38,13 @@ pub fn not_covered(manifest: &Manifest) -> Option<String> {
 /// The name of the check.
 pub const AVAILABILITY: &str = "availability";
 
-/// The check, if the scenario asks for it.
-pub fn check(
+/// The outages, if the scenario asks for the check.
+pub fn report(
     run: &RunDir,
     manifest: &Manifest,
     faults: &[FaultEvent],
     damage: &FileDamage,
-) -> Option<Check> {
+) -> Option<Report> {
     manifest.scenario.availability.filter(|is_on| *is_on)?;
     let terms =
         manifest.internal.availability.filter(|_| manifest.nodes.len() <= NODES_MAX as usize);
@@ -55,7 +56,7 @@ pub fn check(
         (None, None) => Err("run.json has no valid `availability`".to_owned()),
         (None, Some(terms)) => judge(run, manifest, faults, terms).map_err(|it| it.to_string()),
     };
-    Some(judged.unwrap_or_else(|why| Check::new(AVAILABILITY, CheckVerdict::Unknown, why)))
+    Some(judged.unwrap_or_else(|why| Check::new(AVAILABILITY, CheckVerdict::Unknown, why).into()))
 }
 
 fn judge(
@@ -63,7 +64,7 @@ fn judge(
     manifest: &Manifest,
     faults: &[FaultEvent],
     terms: Terms,
-) -> anyhow::Result<Check> {
+) -> anyhow::Result<Report> {
     let limit = nanos(terms.outage_limit.0);
     let (mut windows, ended_by) = windows::of(faults, &manifest.nodes, terms);
     narrow(&mut windows, run, manifest, limit)?;
@@ -71,20 +72,12 @@ fn judge(
 
     let effective: BTreeSet<u64> =
         faults.iter().filter(|event| event.shows_effect()).map(|event| event.id).collect();
-    let (mut passed, mut longest, mut undecided) = (0, 0, None);
-    let mut found = Findings { all: Vec::new(), examined: Examined::Whole };
+    let (mut passed, mut longest, mut symptoms) = (0, 0, Vec::new());
     for (window, outages) in windows.iter().zip(outages) {
-        for ((class, _), outage) in CLASSES.iter().zip(outages).filter(|it| it.1.is_suspect(limit))
-        {
-            match finding(manifest, terms, window, class, outage) {
-                Ok(finding) => {
-                    // The other classes share this window's outage.
-                    found.all.push(finding);
-                    break;
-                }
-                Err(check) => _ = undecided.get_or_insert(check),
-            }
-        }
+        // The classes share a window's outage, so the first proven one stands for all.
+        let suspects = CLASSES.iter().zip(outages).filter(|it| it.1.is_suspect(limit));
+        let own = suspects.map(|((class, _), it)| symptom(manifest, terms, window, class, it));
+        symptoms.extend(own.min_by_key(|it| !it.is_proven));
 
         if outages[0].length() < limit && window.faults.iter().any(|it| effective.contains(&it.id))
         {
@@ -96,25 +89,23 @@ fn judge(
         format!("; not required after {} at {}", event.fault, seconds(event.time))
     });
     let limit = terms.outage_limit;
-    Ok(found.into_check().or(undecided).unwrap_or_else(|| {
-        if passed > 0 {
-            let (windows, longest) = (plural(passed, "window"), seconds(longest));
-            let reason =
-                format!("progress in {windows}; longest outage {longest}, limit {limit}{ended}");
-            return Check::new(AVAILABILITY, CheckVerdict::Valid, reason);
-        }
-
+    let otherwise = if passed > 0 {
+        let (windows, longest) = (plural(passed, "window"), seconds(longest));
+        let reason =
+            format!("progress in {windows}; longest outage {longest}, limit {limit}{ended}");
+        Check::new(AVAILABILITY, CheckVerdict::Valid, reason)
+    } else {
         let reason = format!(
             "no window of {limit} had a tolerated crash or stable partition, and client requests \
              to the majority{ended}"
         );
         let to_do = "Raise --time-limit, and use kills, pauses or partitions within `tolerates`.";
         Check::new(AVAILABILITY, CheckVerdict::Unknown, reason).with_advice(to_do)
-    }))
+    };
+    Ok(Report { symptoms, ..otherwise.into() })
 }
 
-/// Ends each window at the first unexpected exit, starts it once its majority has caught up, and
-/// drops it if less than `limit` remains.
+/// Starts each window once its majority has caught up, and drops it if less than `limit` remains.
 fn narrow(
     windows: &mut Vec<Window<'_>>,
     run: &RunDir,
@@ -125,7 +116,6 @@ fn narrow(
         true => Statuses::new(read_json_log(&run.statuses(), "a status sample")?.records),
         false => None,
     };
-    let first_exit = manifest.exits.iter().map(|exit| exit.time).min().unwrap_or(Nanos::MAX);
     windows.retain_mut(|window| {
         let ready = |window: &Window<'_>, at: usize, returned: Nanos| {
             // A node that caught up over one link may still be cut off on another.
@@ -138,7 +128,6 @@ fn narrow(
                 None => connected.saturating_add(nanos(manifest.scenario.recovery_limit.0)),
             }
         };
-        window.to = window.to.min(first_exit);
         window.await_members(limit, ready);
         window.to.saturating_sub(window.from) >= limit
     });
@@ -147,7 +136,7 @@ fn narrow(
 
 /// A client's event in the history.
 #[derive(Deserialize)]
-pub(super) struct Line {
+pub struct Line {
     pub time: Nanos,
     pub process: i64,
     pub r#type: String,
@@ -234,14 +223,13 @@ struct Details<'a> {
     attempts: u64,
 }
 
-/// The finding of a long outage, or the undecided check if the system may not be to blame.
-fn finding(
+fn symptom(
     manifest: &Manifest,
     terms: Terms,
     window: &Window<'_>,
     class: &str,
     outage: Outage,
-) -> Result<Finding, Check> {
+) -> Symptom {
     let majority: Vec<&str> =
         members(window.majority).map(|at| manifest.nodes[at].as_str()).collect();
     let describe = |event: &&FaultEvent| {
@@ -263,42 +251,45 @@ fn finding(
     let lagging = window.lagging.map(|at| {
         format!("{} may not have caught up from an earlier fault", manifest.nodes[at].as_str())
     });
-    let mut check =
-        Check::new(AVAILABILITY, CheckVerdict::Unknown, "").with_evidence(json!(Details {
-            window_ns: [window.from, window.to],
-            outage_ns: [outage.from, outage.to],
-            faults,
-            majority,
-            attempts: outage.attempts,
-        }));
-    check.add_evidence(|it| (it.onset_ns, it.seen_ns) = (Some(outage.from), Some(outage.to)));
+    let details = json!(Details {
+        window_ns: [window.from, window.to],
+        outage_ns: [outage.from, outage.to],
+        faults,
+        majority,
+        attempts: outage.attempts,
+    });
+    let nodes = Vec::from_iter(members(window.majority).map(|at| manifest.nodes[at].clone()));
+    let mut found = Finding::of_record(AVAILABILITY, AVAILABILITY.into(), what, details);
+    (found.evidence.onset_ns, found.evidence.seen_ns) = (Some(outage.from), Some(outage.to));
+    found.nodes.extend(nodes.clone());
 
-    let Some(why) = lagging.or_else(|| why_undecided(manifest, outage)) else {
-        let nodes = members(window.majority).map(|at| manifest.nodes[at].clone()).collect();
-        return Ok(Finding {
-            nodes,
-            ..Finding::new(AVAILABILITY, AVAILABILITY.into(), what, check.evidence)
-        });
-    };
+    let mut symptom = Symptom::new(manifest, Scope::Majority(nodes), found);
+    (symptom.period, symptom.needs_quorum) = (outage.from..=outage.to, false);
+    let Some(why) = lagging.or_else(|| why_undecided(manifest, outage)) else { return symptom };
 
-    check.reason = format!("{what}, but {why}");
-    Err(if window.lagging.is_some() {
-        check.with_advice("Raise --fault-interval.")
+    symptom.is_proven = false;
+    symptom.found.check.reason += &format!(", but {why}");
+    if window.lagging.is_some() {
+        symptom.with_advice("Raise --fault-interval.")
     } else if !outage.is_proven {
-        check.with_advice("Raise --clients, --rate or --fault-duration.")
+        symptom.with_advice("Raise --clients, --rate or --fault-duration.")
     } else if manifest.breaches.is_empty() {
         let timeout = Span(OP_TIMEOUT_MIN);
-        check
+        symptom
             .with_advice(&format!("Rerun on an idle machine, with --op-timeout {timeout} or more."))
     } else {
-        check
-    })
+        symptom
+    }
 }
 
 /// The reason, if any, why an outage may not be the system's fault.
 fn why_undecided(manifest: &Manifest, outage: Outage) -> Option<String> {
     if !outage.is_proven {
         return Some("too few requests timed out at each node, or none ever succeeded".to_owned());
+    }
+    if let Some(exit) = manifest.exits.iter().find(|it| it.excuse.is_some() && it.time <= outage.to)
+    {
+        return Some(format!("node {} was down because of the harness or the host", exit.node));
     }
     if !manifest.breaches.is_empty() {
         return Some("some replies could not be parsed: see node-contract".to_owned());
