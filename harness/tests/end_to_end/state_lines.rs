@@ -345,6 +345,10 @@ fn a_librarys_logs_get_advice_and_then_none_of_their_files_is_dropped() {
     scene.whitewater("check logs --library etcd-raft --report terms.html").expect(0);
     assert!(std::fs::read_to_string(scene.path("terms.html")).unwrap().contains("leads"));
 
-    scene.file("logs/c.log", "\0".repeat(20_000) + "c3 became leader at term 5\n");
+    scene.file(
+        "logs/c.log",
+        "\0".repeat(20_000)
+            + "c3 received MsgVoteResp from a1 at term 5\nc3 became leader at term 5\n",
+    );
     scene.whitewater("check logs --library etcd-raft").expect(1);
 }

@@ -6,7 +6,7 @@ mod library;
 
 mod system {
     pub mod observer {
-        #[derive(Clone, Copy)]
+        #[derive(Clone, Copy, PartialEq)]
         pub enum Library {
             EtcdRaft,
             RaftRs,
@@ -19,11 +19,14 @@ use system::observer::Library::{EtcdRaft, HashicorpRaft, RaftRs};
 
 libfuzzer_sys::fuzz_target!(|text: &str| {
     for format in [EtcdRaft, RaftRs, HashicorpRaft] {
-        let mut replica = library::Replica::default();
-        for line in text.lines().filter_map(|line| library::parse(format, line)) {
+        let (mut replica, mut reader) = (library::Replica::default(), library::Reader::default());
+        let mut membership = library::Membership::default();
+        for line in text.lines().filter_map(|line| reader.read(format, line)) {
+            membership.add(line.own.as_ref().unwrap_or(&"n1".into()), &line);
             for event in replica.push(&line, &Clone::clone) {
                 serde_json::from_value::<protocol::trace::Fact>(event).unwrap();
             }
         }
+        membership.doubt();
     }
 });

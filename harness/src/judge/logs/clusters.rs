@@ -9,6 +9,7 @@ use super::file::LogFile;
 use super::names;
 use super::sections::Section;
 use super::segments::{ROLES_MAX, Segment};
+use crate::observe::library::Circles;
 
 /// A node's `seq` may fall this often without a line 0, because the first lines of restarts were
 /// lost. More falls, with few lines between them, show several writers.
@@ -265,19 +266,6 @@ impl<'a> Cluster<'a> {
 /// Puts a cluster's name, which may be empty, before a text.
 pub fn about(name: &str, text: &str) -> String {
     if name.is_empty() { text.to_owned() } else { format!("{name}: {text}") }
-}
-
-/// The sets of nodes that name each other.
-#[derive(Default)]
-pub struct Circles<'a>(pub Vec<BTreeSet<&'a NodeId>>);
-
-impl<'a> Circles<'a> {
-    /// Adds a node with those that it names. By itself, it is a circle only if its voters are known.
-    pub fn add(&mut self, mut named: BTreeSet<&'a NodeId>, has_voters: bool) {
-        let joined = Vec::from_iter(self.0.extract_if(.., |it| !it.is_disjoint(&named)));
-        named.extend(joined.into_iter().flatten());
-        self.0.extend((named.len() > 1 || has_voters).then_some(named));
-    }
 }
 
 /// Orders a node's files by their content, because rotation numbers may rise or fall.

@@ -36,6 +36,11 @@ pub fn recognise(text: &str) -> Option<Library> {
         .find(|it| parse(*it, text).is_some_and(|line| line.own.is_some() || line.logger.is_some()))
 }
 
+/// The sender in etcd's `received a MsgAppResp message with higher term from 3`.
+pub fn replier_with_higher_term(text: &str) -> Option<NodeId> {
+    id(word(after(text, "Resp message with higher term from ")?))
+}
+
 fn etcd_raft(text: &str) -> Option<Line> {
     let mut line = if let Some(rest) = after(text, "newRaft ") {
         let mut line = start(rest, etcd_group(text))?;
@@ -134,6 +139,12 @@ fn hashicorp_raft(text: &str) -> Option<Line> {
         bare(term(), if term().is_some() { Says::Wins } else { Says::WinsUnknownTerm })
     } else if text.contains("nitial configuration") {
         bare(None, Says::Starts { commit: None, is_blank: key(text, "index")? == "0" })
+    } else if let Some(peer) = after(text, "pipelining replication") {
+        // The peer is printed as `{Voter ID ADDRESS}`.
+        let address = after(peer, "oter ")?.split_once('}')?.0.rsplit(' ').next()?;
+        Line { peers: vec![address.into()], ..bare(None, Says::Configures) }
+    } else if text.contains("updating configuration") && text.contains(" Address:") {
+        bare(None, Says::Configures)
     } else if text.contains("clearing log suffix") {
         bare(None, Says::Truncates(number(key(text, "from")?)?))
     } else {
@@ -148,7 +159,7 @@ fn hashicorp_raft(text: &str) -> Option<Line> {
 
     let address = |rest: &str| rest.split_once([' ', '}']).map(|it| NodeId::new(it.0));
     line.own = after(text, "Node at ").and_then(address);
-    line.peers = text.split(" Address:").skip(1).filter_map(address).collect();
+    line.peers.extend(text.split(" Address:").skip(1).filter_map(address));
     line.peers.extend(
         after(text, " leader-address=").and_then(address).filter(|it| it.as_str().contains(':')),
     );

@@ -1,11 +1,15 @@
 //! The lines that Raft libraries log by default, for runs and for `check`.
 
 mod formats;
+mod membership;
+mod reader;
 mod replica;
 
 use protocol::NodeId;
 
-pub use formats::{is_unreadable, parse, recognise};
+pub use formats::{is_unreadable, recognise};
+pub use membership::{Circles, Membership};
+pub use reader::Reader;
 pub use replica::{Replica, Step};
 
 /// Why a run or log has no verdict if it has [`Says::WinsUnknownTerm`].
@@ -40,7 +44,7 @@ pub enum Says {
         commit: Option<u64>,
         is_blank: bool,
     },
-    /// `peers` are its voters.
+    /// `peers` are members of its configuration.
     Configures,
     Becomes(&'static str),
     /// It asks for pre-votes or votes in the next term.

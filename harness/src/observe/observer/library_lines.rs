@@ -7,7 +7,7 @@ use results::observers::Durability;
 use serde_json::{Value as Json, json};
 
 use super::{Observer, Pending};
-use crate::observe::library::{self, Line, Replica, Says, Step};
+use crate::observe::library::{self, Line, Membership, Reader, Replica, Says, Step};
 use crate::observe::state_text::without_colours;
 use crate::system::observer::Library;
 
@@ -19,13 +19,15 @@ pub(super) struct LibraryLines {
     replicas: BTreeMap<NodeId, BTreeMap<Group, Replica>>,
     /// The node that has printed each id.
     nodes: BTreeMap<Group, BTreeMap<NodeId, NodeId>>,
-    logger: Option<&'static str>,
+    readers: BTreeMap<NodeId, Reader>,
+    memberships: BTreeMap<Group, Membership>,
     has_lines: bool,
 }
 
 impl LibraryLines {
     pub fn started(&mut self, node: &NodeId) {
         self.replicas.remove(node);
+        self.readers.remove(node);
     }
 
     /// The events of a line; `None` if the node seems to run several groups without naming them.
@@ -38,8 +40,7 @@ impl LibraryLines {
         let is_reopened = step == Step::Restarts
             && replica.is_active
             && !matches!(line.says, Says::Starts { is_blank: true, .. });
-        let is_other_product = line.logger.is_some_and(|it| *self.logger.get_or_insert(it) != it);
-        if is_other_product || line.group.is_none() && !is_same_replica && !is_reopened {
+        if line.group.is_none() && !is_same_replica && !is_reopened {
             return None;
         }
 
@@ -68,9 +69,9 @@ impl Observer {
                 "commits that no restart has logged".to_owned(),
             );
         }
-        let (replicas, nodes) = Default::default();
+        let (replicas, nodes, readers, memberships) = Default::default();
         self.library =
-            Some(LibraryLines { library, replicas, nodes, logger: None, has_lines: false });
+            Some(LibraryLines { library, replicas, nodes, readers, memberships, has_lines: false });
     }
 
     pub(super) fn library_line(&mut self, node: &NodeId, text: &str) {
@@ -78,7 +79,9 @@ impl Observer {
             return;
         };
         let text = without_colours(text);
-        let Some(line) = library::parse(lines.library, &text) else { return };
+        let reader = lines.readers.entry(node.clone()).or_default();
+        let Some(line) = reader.read(lines.library, &text) else { return };
+        lines.memberships.entry(line.group.clone()).or_default().add(node, &line);
         lines.has_lines = true;
         if let Says::WinsUnknownTerm = line.says {
             self.sync();
@@ -86,9 +89,7 @@ impl Observer {
         }
 
         let Some(events) = lines.events(node, &line) else {
-            // The earlier events of different groups would accuse each other.
-            self.state.supplies.retain(|event, _| event == "assert");
-            return self.fail(format!("{node} seems to run several Raft groups, which need log patterns with a `group` in place of `observer.library`: {text:.300}"));
+            return self.fail_on_groups(&format!("{node} seems to run several Raft groups"), &text);
         };
         for event in events {
             let Json::Object(mut event) = event else { continue };
@@ -100,10 +101,18 @@ impl Observer {
     }
 
     pub(super) fn finish_library(&mut self) {
-        if let Some(name) =
-            self.library.as_ref().filter(|it| !it.has_lines).map(|it| it.library.name())
-        {
+        let Some(lines) = &self.library else { return };
+        if !lines.has_lines {
+            let name = lines.library.name();
             self.fail(format!("no node printed a line of {name}: they must log at the level `info`, to standard output or standard error, with all keys in each line"));
+        } else if let Some(why) = lines.memberships.values().find_map(Membership::doubt) {
+            self.fail_on_groups("the nodes seem to run several Raft groups", &why);
         }
+    }
+
+    /// The earlier events of different groups would accuse each other.
+    fn fail_on_groups(&mut self, problem: &str, evidence: &str) {
+        self.state.supplies.retain(|event, _| event == "assert");
+        self.fail(format!("{problem}, which need log patterns with a `group` in place of `observer.library`: {evidence:.300}"));
     }
 }

@@ -7,8 +7,7 @@ use protocol::NodeId;
 
 use super::judged::Judged;
 use super::{Group, Record};
-use crate::judge::logs::clusters::Circles;
-use crate::observe::library::{NO_TERM, Says};
+use crate::observe::library::{Membership, NO_TERM, Says};
 use crate::system::observer::Library;
 
 pub const SEPARATELY: &str = "check the lines of each separately";
@@ -17,29 +16,11 @@ const MERGED: &str = "this may be another node's line: give each node its own fi
 impl Group<'_> {
     /// Refuses the lines of different products, and of members that know nothing of each other.
     pub(super) fn check_unity(&self) -> Result<(), String> {
-        let loggers =
-            BTreeSet::from_iter(self.members.values().flatten().filter_map(|it| it.line.logger));
-        if loggers.len() > 1 {
-            return Err(format!(
-                "{} are different clusters: {SEPARATELY}",
-                Vec::from_iter(loggers).join(" and ")
-            ));
+        let mut membership = Membership::default();
+        for (member, records) in &self.members {
+            records.iter().for_each(|it| membership.add(member, &it.line));
         }
-
-        let mut circles = Circles::default();
-        for records in self.members.values() {
-            let lines = records.iter().map(|it| &it.line);
-            let has_voters = lines.clone().any(|it| {
-                matches!(it.says, Says::Configures | Says::Starts { .. }) && !it.peers.is_empty()
-            });
-            circles.add(lines.flat_map(|it| it.own.iter().chain(&it.peers)).collect(), has_voters);
-        }
-        match Vec::from_iter(circles.0.iter().filter_map(BTreeSet::first))[..] {
-            [one, other, ..] => Err(format!(
-                "no line connects {one} with {other}, as if they were in different clusters: {SEPARATELY}"
-            )),
-            _ => Ok(()),
-        }
+        membership.doubt().map_or(Ok(()), |why| Err(format!("{why}: {SEPARATELY}")))
     }
 
     pub(super) fn check_findings(

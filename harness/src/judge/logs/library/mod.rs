@@ -17,15 +17,13 @@ pub use picture::{LEADERS, leaders};
 
 use super::envelopes::Message;
 use super::file::LogFile;
-use crate::observe::library::{self, Line, Says};
+use crate::observe::library::{self, Line, Reader, Says};
 use crate::system::observer::Library;
 use crate::words::truncate;
 
 /// Each takes less than 1 KB.
 const RECORDS_MAX: usize = 2_000_000;
 const QUOTE_CHARS_MAX: usize = 400;
-/// Different nodes may give these hosts as their own.
-const SHARED_HOSTS: [&str; 6] = [":", "[::]:", "[::1]:", "0.0.0.0:", "127.0.0.1:", "localhost:"];
 
 struct Record {
     file: usize,
@@ -42,6 +40,8 @@ struct Record {
 pub struct Records {
     library: Library,
     all: Vec<Record>,
+    /// By file and origin.
+    readers: BTreeMap<(usize, Option<String>), Reader>,
 }
 
 /// One Raft group.
@@ -55,7 +55,7 @@ pub struct Group<'a> {
 
 impl Records {
     pub fn new(library: Library) -> Records {
-        Records { library, all: Vec::new() }
+        Records { library, all: Vec::new(), readers: BTreeMap::new() }
     }
 
     /// Adds a message if it is the library's, and returns the number of records. `stored` is the
@@ -79,9 +79,10 @@ impl Records {
 
         // The traces of a run, beside its logs, quote their lines.
         let is_quoted = text.starts_with('{') && text.contains("\"t_ns\":");
-        if let Some(line) = library::parse(self.library, text)
+        let reader = self.readers.entry((file, message.origin())).or_default();
+        if !is_quoted
+            && let Some(line) = reader.read(self.library, text)
             && !matches!(line.says, Says::Truncates(_))
-            && !is_quoted
         {
             if self.all.len() == RECORDS_MAX {
                 return Err(format!(
@@ -119,9 +120,7 @@ impl Records {
         // hashicorp/raft names no node in the line of a victory, so a whole log is one member.
         let mut addresses = BTreeMap::new();
         for record in self.all.iter().filter(|_| self.library == Library::HashicorpRaft) {
-            if let Some(own) = &record.line.own
-                && !SHARED_HOSTS.iter().any(|it| own.as_str().starts_with(it))
-            {
+            if let Some(own) = record.line.unique_id() {
                 addresses.entry(writer(record)).or_insert(own);
             }
         }

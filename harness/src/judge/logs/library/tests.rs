@@ -188,8 +188,11 @@ fn hashicorp_raft_proves_a_term_only_with_its_victory() {
         Valid,
         "term 4: a:1",
     );
-    expect(HashicorpRaft, &[node("[::]", won), node("[::]", won)], Unknown, "a copy");
-    expect(HashicorpRaft, &[node("a", won), node("b", won)], Violation, "two-leaders");
+    let leader =
+        |host| node(host, &format!("{won}; pipelining replication: peer=\"{{Voter c c:1}}\""));
+    expect(HashicorpRaft, &[leader("[::]"), leader("[::]")], Unknown, "a copy");
+    expect(HashicorpRaft, &[leader("a"), leader("b")], Violation, "two-leaders");
+    expect(HashicorpRaft, &[node("a", won), node("b", won)], Unknown, "no line connects");
     let restarted = |index: u32, host: &str| {
         let start = format!(
             "initial configuration: index={index} servers=[]; entering candidate state: node=\"Node at {host}:1 [Candidate]\" term=2"
@@ -207,6 +210,32 @@ fn hashicorp_raft_proves_a_term_only_with_its_victory() {
         Unknown,
         "different clusters",
     );
+}
+
+#[test]
+fn neither_a_forced_cluster_nor_a_mistaken_follower_accuses_anybody() {
+    let alone =
+        format!("{}; 1b became candidate at term 13; 1b became leader at term 13", start("1b", 12));
+    let restart = |note| {
+        [
+            log(1, WINNER) + &log(3, "1a became leader at term 13"),
+            log(1, VOTER) + &log(2, &format!("{note}; {alone}; {}", start("1b", 12))),
+        ]
+    };
+    expect(EtcdRaft, &restart("forcing restart member"), Valid, "term 12: 1a");
+    expect(EtcdRaft, &restart("restarting local member"), Violation, "two-leaders");
+
+    let follower = |kind| {
+        let heard =
+            format!("1c [term: 11] received a {kind} message with higher term from 1b [term: 12]");
+        [
+            log(1, WINNER),
+            log(1, VOTER),
+            log(1, &format!("{heard}; raft.node: 1c changed leader from 1c to 1b at term 12")),
+        ]
+    };
+    expect(EtcdRaft, &follower("MsgAppResp"), Valid, "term 12: 1a");
+    expect(EtcdRaft, &follower("MsgApp"), Violation, "two-leaders");
 }
 
 proptest! {
