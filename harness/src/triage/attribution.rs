@@ -168,7 +168,7 @@ pub enum Open {
     Unexamined,
     #[error("it did not recur")]
     NoRecurrence,
-    #[error("the trials neither blame the change nor show that the base fails comparably")]
+    #[error("the trials are too few to prove that the change is to blame, and do not clear it")]
     FewFailures,
     #[error("the base fails comparably, but perhaps from another bug with this signature")]
     Unspecific,

@@ -7,6 +7,8 @@
 //! then see its own tree there, or its runs do not count.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
@@ -26,6 +28,12 @@ const SAME_BUILD: &str = "--base names the build under test, so no failure can c
 pub const UNCOMPARED: &str = "a regression counts as the base's if it is in what both builds use:";
 const FORMS: &str = "expected a built binary, a system file, or a release such as etcd@3.6.1";
 const OWN_PATH: &str = "the base does not work at the candidate's path, so it ran at its own, which may move its schedule";
+
+const SHELLS: [&str; 5] = ["sh", "bash", "dash", "ash", "zsh"];
+/// The extensions of the files that interpreters and virtual machines run.
+const CODE: [&str; 14] = [
+    "jar", "class", "py", "pyc", "js", "mjs", "ts", "rb", "pl", "php", "lua", "beam", "exs", "dll",
+];
 
 /// Paths of the base, and where its programs see them.
 type Placement = Vec<(PathBuf, PathBuf)>;
@@ -220,6 +228,35 @@ impl Base {
         None
     }
 
+    /// Whether both builds are shell scripts that ran only the same programs, none from a checkout.
+    pub fn has_same_server(&self, own: &Finished, its: &Finished, candidate: &Prepared) -> bool {
+        let is_script = |it: &Prepared| it.product().is_some_and(|path| is_shell(&path));
+        if !is_script(&self.prepared) || !is_script(candidate) {
+            return false;
+        }
+
+        let programs = |run: &Finished| {
+            let mut opened = opened_files(run).unwrap_or_default();
+            opened.retain(|path, _| is_program(path));
+            opened
+        };
+        // The directory of a shell is no checkout.
+        let trees = self.trees.iter().flat_map(|(own, seen)| [own, seen]);
+        let trees = Vec::from_iter(trees.filter(|it| !it.join("sh").exists()));
+        let (own, its) = (programs(own), programs(its));
+        let is_built = own
+            .keys()
+            .chain(its.keys())
+            .any(|path| trees.iter().any(|tree| path.starts_with(tree)));
+        // One script may run further utilities.
+        let has_all =
+            |one: &Opened, other: &Opened| other.iter().all(|(path, it)| one.get(path) == Some(it));
+        !own.is_empty()
+            && !its.is_empty()
+            && (has_all(&own, &its) || has_all(&its, &own))
+            && !is_built
+    }
+
     fn foreign(&self) -> MutexGuard<'_, BTreeMap<String, PathBuf>> {
         self.foreign.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -288,6 +325,28 @@ impl Base {
             .into_iter()
             .find(|it| opened(self.run_at(it.clone(), launcher, &probe)).is_some_and(is_whole))
     }
+}
+
+/// The first bytes of a file, up to the end of its first line.
+fn first_line(path: &Path) -> String {
+    let mut start = Vec::new();
+    let _ = File::open(path).and_then(|it| it.take(80).read_to_end(&mut start));
+    String::from_utf8_lossy(&start).lines().next().unwrap_or_default().to_owned()
+}
+
+/// Whether it is a shell, or a script of one.
+fn is_shell(path: &Path) -> bool {
+    let first_line = first_line(path);
+    let program = first_line.strip_prefix("#!").or(path.to_str()).unwrap_or_default();
+    let mut names = program.split_whitespace().filter_map(|it| it.rsplit('/').next());
+    names.any(|name| SHELLS.contains(&name))
+}
+
+/// Whether a file has code, other than that of a shell.
+fn is_program(path: &Path) -> bool {
+    let has_magic = ["\x7fELF", "#!"].iter().any(|it| first_line(path).starts_with(it));
+    let has_extension = path.extension().is_some_and(|own| CODE.iter().any(|it| own == *it));
+    (has_magic || has_extension) && !is_shell(path)
 }
 
 /// Whether a program names this shared library, which is none of the system's.

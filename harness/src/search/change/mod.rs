@@ -8,6 +8,7 @@
 //! [`functions`] says whether the runs reached the changed code.
 
 pub mod base;
+mod divergence;
 pub mod functions;
 pub mod history;
 pub mod inquiry;

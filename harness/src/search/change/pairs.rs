@@ -1,15 +1,17 @@
 //! Repeats a run of the candidate on the base, and reads both for [`crate::triage::pair`].
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use results::evidence::{Evidence, Examined};
+use results::evidence::Examined;
 use results::{Check, CheckVerdict, RunDir, RunVerdict, Settings};
 
 use super::base::Base;
+use super::divergence;
 use super::history::{Difference, History};
 use crate::judge::COMMANDS;
 use crate::judge::causes::{every_cause, examined};
 use crate::judge::finding::Finding;
+use crate::judge::signature::Signature;
 use crate::manifest::Manifest;
 use crate::run::{Finished, RunResult};
 use crate::search::findings::{Circumstances, circumstances};
@@ -19,6 +21,7 @@ use crate::triage::pair::{Instance, Onset, Pair, Side, Symptom};
 use crate::words::truncate;
 
 const PROBLEM_CHARS: usize = 500;
+const SAME_SERVER: &str = "both launch scripts start the same installed server, so nothing is compared: let each start the server of its own build";
 
 /// A run of the candidate, and what the base did in its scenario.
 pub struct Compared {
@@ -29,6 +32,8 @@ pub struct Compared {
     pub verdict: RunVerdict,
     pub pair: Pair,
     pub difference: Option<Difference>,
+    /// By signature that only the candidate has: for how long before it the runs had differed.
+    pub diverged_ns: BTreeMap<Signature, u64>,
     /// Whether dropping it deletes the run.
     pub is_temporary: bool,
 }
@@ -64,18 +69,25 @@ impl Builds<'_> {
     }
 
     /// Repeats a run of the candidate on the base; `None` if it has no verdict.
-    pub fn compare(&self, Finished { run_dir: run, result, .. }: &Finished) -> Option<Compared> {
+    pub fn compare(&self, finished: &Finished) -> Option<Compared> {
+        let Finished { run_dir: run, result, .. } = finished;
         let RunResult::Judged(verdict) = result else { return None };
         let manifest = Manifest::read(&run.manifest()).ok()?;
         let scenario = update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
         let history = History::read(run);
         let candidate = Side { detects_races: true, ..side(run, verdict, &history) };
 
+        let mut diverged_ns = BTreeMap::new();
         let of_base = self.base.run(&self.candidate, &scenario).and_then(|it| {
-            let read = match it.result {
-                RunResult::Judged(verdict) => {
+            let read = match &it.result {
+                _ if self.base.has_same_server(&it, finished, self.candidate.prepared) => {
+                    Err(SAME_SERVER.to_owned())
+                }
+                RunResult::Judged(of_base) => {
                     let its = History::read(&it.run_dir);
-                    Ok((side(&it.run_dir, &verdict, &its), history.first_difference(&its)))
+                    let base = side(&it.run_dir, of_base, &its);
+                    diverged_ns = distances(verdict, &candidate.alone(&base), [run, &it.run_dir]);
+                    Ok((base, history.first_difference(&its)))
                 }
                 RunResult::NeverServed(why) | RunResult::Unsupported(why) => {
                     Err(format!("it does not start: {why}"))
@@ -92,8 +104,34 @@ impl Builds<'_> {
         let pair =
             Pair { candidate, base: Side { detects_races: self.base.detects_races, ..base } };
         let (run, verdict) = (run.clone(), RunVerdict::clone(verdict));
-        Some(Compared { scenario, run, manifest, verdict, pair, difference, is_temporary: false })
+        Some(Compared {
+            scenario,
+            run,
+            manifest,
+            verdict,
+            pair,
+            difference,
+            diverged_ns,
+            is_temporary: false,
+        })
     }
+}
+
+/// The time from the first difference of two runs to the onset of each of these signatures.
+fn distances(
+    verdict: &RunVerdict,
+    signatures: &BTreeSet<Signature>,
+    [candidate, base]: [&RunDir; 2],
+) -> BTreeMap<Signature, u64> {
+    let diverged_at = std::cell::LazyCell::new(|| divergence::first(candidate, base));
+    let mut distances = BTreeMap::new();
+    for finding in every_cause(verdict) {
+        let signature = finding.signature.in_any_build();
+        if let Some(onset) = finding.onset_ns.filter(|_| signatures.contains(&signature)) {
+            distances.entry(signature).or_insert(onset.saturating_sub(*diverged_at));
+        }
+    }
+    distances
 }
 
 /// The first finding of a run with this symptom, or else with its signature.
@@ -156,7 +194,7 @@ fn side(run: &RunDir, verdict: &RunVerdict, history: &History) -> Side {
 
 /// Whether it is an anomaly of the run's history, or of one that test commands wrote.
 fn cites_operations(finding: &Finding) -> bool {
-    !Evidence::of(&finding.check).operations.is_empty()
+    !finding.evidence.operations.is_empty()
 }
 
 /// What two findings of a symptom must share to be equal.
@@ -219,7 +257,8 @@ mod tests {
         std::fs::write(run.path().join(DIRECTORY).join(HISTORY), reads(recorded)).unwrap();
 
         let found = Finding::of_json("x", "x".into(), "", json!({ "lines": [[1, 2]] }));
-        let verdict = RunVerdict::new("run", vec![found.alone(examined.clone()).store()], Vec::new());
+        let verdict =
+            RunVerdict::new("run", vec![found.alone(examined.clone()).store()], Vec::new());
         side(&run, &verdict, &History::read(&run))
     }
 

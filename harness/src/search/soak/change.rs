@@ -45,6 +45,8 @@ pub struct ChangeSummary {
     /// Whether the base could run.
     #[serde(skip)]
     has_base: bool,
+    #[serde(skip)]
+    is_any_unexamined: bool,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -151,6 +153,9 @@ impl ChangeSummary {
             verdict: String::new(),
             runs: tally.counts.runs,
             has_base: suspicions.base_problem().is_none(),
+            is_any_unexamined: failures
+                .iter()
+                .any(|it| it.is_counting && suspicions.is_unexamined(&it.signature)),
             failures,
             worth: base.functions.headline(&functions),
             incomparable: base.functions.problem.clone(),
@@ -171,6 +176,9 @@ impl ChangeSummary {
                 plural(count, "lead")
             ),
             Standing::Uncompared => format!("The base could not be tested for {failures}"),
+            Standing::Doubt if self.is_any_unexamined => {
+                "The soak ended before it had examined every failure".to_owned()
+            }
             Standing::Doubt if self.has_base => format!(
                 "Nothing points to the change in {runs}, apart from {}",
                 plural(count, "doubt")
@@ -182,7 +190,11 @@ impl ChangeSummary {
                 "The soak neither blames nor clears the change".to_owned()
             }
         };
-        ChangeSummary { verdict: format!("{result}; {}.", self.worth), ..self }
+        // The list of functions says so, and in protocol lockstep it would end every headline.
+        let is_unwatched =
+            !self.functions.is_empty() && self.functions.iter().all(|it| it.runs.is_none());
+        let worth = if is_unwatched { String::new() } else { format!("; {}", self.worth) };
+        ChangeSummary { verdict: format!("{result}{worth}."), ..self }
     }
 
     /// The strongest suspicion of each signature, and then all further doubts.
@@ -223,9 +235,9 @@ impl ChangeSummary {
             let _ = writeln!(out, "| {title} | {} | {} |", failure.standing, failure.evidence());
         }
         if self.failures.first().is_some_and(|it| it.standing == Standing::Doubt) {
-            out += "\nA doubt is a failure that the base lacked under the same seed. It may be a rare regression, or an open bug that the change has moved.";
+            out += "\nA doubt is a failure that the base did not have in the same form under the same seed. It may be a rare regression, or an open bug that the change has moved.";
             out += if self.failures.iter().any(|it| it.is_counting) {
-                " `--allow-doubts` lets it pass.\n"
+                " `--allow-doubts` lets it pass once it has been examined.\n"
             } else {
                 "\n"
             };

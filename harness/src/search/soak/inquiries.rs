@@ -3,7 +3,7 @@
 //! It opens with plain seeds on both builds. From then on, leads and unexamined signatures precede
 //! new runs, and all other suspicions get the spare time.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,8 +69,6 @@ pub struct Inquiries {
     waiting: Vec<InquiryJob>,
     /// The workers of each inquiry in progress.
     active: BTreeMap<Suspicion, usize>,
-    /// The runs with a suspicion that was not excused. Their others are mostly its consequences.
-    deferred: BTreeSet<u64>,
     /// The suspicions that have had a visit.
     begun: u32,
     visits: u32,
@@ -202,8 +200,8 @@ impl Inquiries {
         } else if is_lead {
             examined < PER_SIGNATURE
         } else {
-            let is_consequence = self.deferred.contains(&job.suspicion.run);
-            examined == 0 && seeds.evidence() >= 0.0 && !is_consequence && !case.is_accepted()
+            // Even `--allow-doubts` does not pass an unexamined signature.
+            examined == 0 && !case.is_accepted()
         };
 
         // A frequent open bug must not sink below every doubt that has had its trials.
@@ -219,11 +217,6 @@ impl Inquiries {
     pub fn end(&mut self, job: InquiryJob, conclusion: Option<&Conclusion>, took: Duration) {
         self.active.remove(&job.suspicion);
         (self.visits, self.of_visits) = (self.visits + 1, self.of_visits + took);
-        if conclusion.is_none_or(|it| {
-            it.attribution != Attribution::InBase && it.open != Some(Open::SharedPart)
-        }) {
-            self.deferred.insert(job.suspicion.run);
-        }
 
         let signature = &job.suspicion.symptom.signature;
         let doubts = self
@@ -336,7 +329,7 @@ mod tests {
     const MINUTE: Duration = Duration::from_mins(1);
 
     #[test]
-    fn the_most_one_sided_failure_goes_first_and_a_two_sided_one_waits_for_spare_time() {
+    fn the_most_one_sided_failure_goes_first_and_every_signature_is_examined() {
         let mut all = Suspicions::default();
         add(&mut all, "a: open", 0..5, 4, false);
         add(&mut all, "b: rare", 5..6, 0, false);
@@ -359,7 +352,7 @@ mod tests {
         };
         assert_eq!(
             [9, 7, 6, 5, 3, 2].map(&mut next),
-            [None, Some(6), Some(5), None, Some(7), Some(0)]
+            [None, Some(6), Some(5), Some(0), Some(7), Some(1)]
         );
     }
 }

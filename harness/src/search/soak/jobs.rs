@@ -217,7 +217,7 @@ impl RunJob {
                 place.record(Overall::HarnessFailure, reason.clone())
             }
         };
-        record.base = compared.as_ref().map(|it| BaseRun::of(&it.pair, is_paired));
+        record.base = compared.as_ref().map(|it| BaseRun::of(it, is_paired));
         let compared = compared.filter(|_| record.verdict == Overall::Violation);
         record.suspects = compared.as_ref().map(|it| it.pair.suspects());
         let compared = compared.filter(|_| record.suspects != Some(Vec::new()));

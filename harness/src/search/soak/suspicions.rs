@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::judge::signature::Signature;
 use crate::search::change::inquiry::Conclusion;
+use crate::search::change::pairs::Compared;
 use crate::triage::attribution::{Attribution, Open, Score, Standing};
 use crate::triage::pair::{Pair, Symptom};
 
@@ -16,6 +17,8 @@ pub const LISTED_MAX: usize = 100;
 const SEEDS_TO_BLAME: u32 = 12;
 /// The base must have had a fair chance in one of so many of its runs.
 const RUNS_PER_FAIR_RUN: u64 = 4;
+/// A failure that follows the first difference of two runs this closely probably comes from the change.
+const DIVERGED_NS_MAX: u64 = 5_000_000;
 /// Bounds a line of the log.
 const SIGNATURES_MAX: usize = 20;
 
@@ -48,10 +51,19 @@ pub struct BaseRun {
     only_candidate: Vec<Signature>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     only_base: Vec<Signature>,
+    /// All signatures of the base. An old soak lacks them, and keeps the rules of its time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    signatures: Option<BTreeSet<Signature>>,
+    /// See [`Compared::diverged_ns`].
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    diverged_ns: BTreeMap<Signature, u64>,
 }
 
 impl BaseRun {
-    pub fn of(Pair { candidate, base }: &Pair, is_unbiased: bool) -> BaseRun {
+    pub fn of(compared: &Compared, is_unbiased: bool) -> BaseRun {
+        let Pair { candidate, base } = &compared.pair;
+        let signatures =
+            BTreeSet::from_iter(base.findings.iter().map(|it| it.symptom.signature.in_any_build()));
         let listed = if is_unbiased { SIGNATURES_MAX } else { 0 };
         BaseRun {
             handicap: base.handicap(candidate),
@@ -59,6 +71,8 @@ impl BaseRun {
             is_vacuous: !base.decided.contains("vacuity"),
             only_candidate: candidate.alone(base).into_iter().take(listed).collect(),
             only_base: base.alone(candidate).into_iter().take(listed).collect(),
+            signatures: Some(signatures.into_iter().take(SIGNATURES_MAX).collect()),
+            diverged_ns: compared.diverged_ns.clone().into_iter().take(SIGNATURES_MAX).collect(),
         }
     }
 }
@@ -106,6 +120,10 @@ pub struct Suspicions {
     one_sided: BTreeMap<Signature, OneSided>,
     /// By cell.
     base_runs: BTreeMap<usize, BaseRuns>,
+    /// The signatures that the base had in any run; `None` in an old soak.
+    of_base: Option<BTreeSet<Signature>>,
+    /// By signature: the runs that were equal to the base's until just before it.
+    sudden: BTreeMap<Signature, BTreeSet<u64>>,
     /// The runs that the base could not complete.
     down: BTreeSet<u64>,
     /// In a merge: the directory of each run's shard.
@@ -114,12 +132,20 @@ pub struct Suspicions {
 
 impl Suspicions {
     pub fn add(&mut self, run: u64, cell: usize, base: BaseRun) {
-        let BaseRun { handicap, is_down, only_candidate, only_base, .. } = base;
+        let BaseRun {
+            handicap, is_down, only_candidate, only_base, signatures, diverged_ns, ..
+        } = base;
         let runs = self.base_runs.entry(cell).or_default();
         runs.count += 1;
         runs.handicaps.extend(handicap.map(|it| (run, it)));
         self.down.extend(is_down.then_some(run));
 
+        if let Some(signatures) = signatures {
+            self.of_base.get_or_insert_default().extend(signatures);
+        }
+        for (signature, _) in diverged_ns.into_iter().filter(|(_, ns)| *ns <= DIVERGED_NS_MAX) {
+            self.sudden.entry(signature).or_default().insert(run);
+        }
         for signature in only_candidate {
             self.one_sided.entry(signature).or_default().candidate.insert(run);
         }
@@ -226,14 +252,48 @@ impl Suspicions {
             return Standing::Introduced;
         }
 
-        if seeds.is_lead() || all.is_lead() { Standing::Lead } else { worst }
+        let is_lead = seeds.is_lead() || all.is_lead() || self.is_new_lead(signature);
+        if is_lead { Standing::Lead } else { worst }
+    }
+
+    /// Whether nothing in this soak, and no known failure, shows that the base can fail so.
+    fn is_new(&self, signature: &Signature) -> bool {
+        let (case, Some(of_base)) = (self.of(signature), &self.of_base) else { return false };
+        let is_in_trials = case
+            .concluded
+            .values()
+            .any(|it| it.score.base > 0 || it.attribution == Attribution::InBase);
+        !of_base.contains(&signature.in_any_build()) && !is_in_trials && !case.is_accepted()
+    }
+
+    fn is_new_lead(&self, signature: &Signature) -> bool {
+        if !self.is_new(signature) {
+            return false;
+        }
+        if self.sudden.contains_key(&signature.in_any_build()) {
+            return true;
+        }
+
+        // One regression may have many symptoms. So may an open bug, but then the base has its own.
+        let new = self.signatures().filter(|it| self.is_new(it));
+        let seeds = new.filter_map(|it| self.one_sided.get(&it.in_any_build()));
+        let candidate = BTreeSet::from_iter(seeds.flat_map(|it| &it.candidate)).len() as u32;
+        let of_base = self.one_sided.values().filter(|it| it.candidate.is_empty());
+        Score { candidate, base: of_base.map(|it| it.base).max().unwrap_or(0) }.is_lead()
+    }
+
+    /// Whether no suspicion of a signature has had a trial. An old soak passed even those.
+    pub fn is_unexamined(&self, signature: &Signature) -> bool {
+        let mut concluded = self.of(signature).concluded.values();
+        self.of_base.is_some() && concluded.all(|it| it.open == Some(Open::Unexamined))
     }
 
     /// Whether a signature lets the soak pass.
     pub fn passes(&self, signature: &Signature, allows_doubts: bool) -> bool {
         match self.standing(signature) {
             Standing::InBase => true,
-            Standing::Doubt => allows_doubts || self.of(signature).is_accepted(),
+            Standing::Doubt if self.of(signature).is_accepted() => true,
+            Standing::Doubt => allows_doubts && !self.is_unexamined(signature),
             Standing::Uncompared | Standing::Lead | Standing::Introduced => false,
         }
     }
@@ -317,6 +377,35 @@ pub mod tests {
                 );
             }
         }
+    }
+
+    #[test]
+    fn a_signature_that_the_base_never_showed_is_judged_more_strictly() {
+        // Each run has another signature, and differs from the base's this long before it.
+        let soak = |distances_ms: &[u64], of_base: &[&str], is_examined: bool| {
+            let mut all = Suspicions::default();
+            for (run, ms) in (0..).zip(distances_ms) {
+                let signature = Signature::from(format!("linearizable: {run}"));
+                let base = BaseRun {
+                    only_candidate: vec![signature.clone()],
+                    signatures: Some(of_base.iter().map(|it| Signature::from(*it)).collect()),
+                    diverged_ns: [(signature.clone(), ms * 1_000_000)].into(),
+                    ..BaseRun::default()
+                };
+                all.add(run, 0, base);
+                all.raise(run, &signature, None, false);
+                let open = if is_examined { Open::NoRecurrence } else { Open::Unexamined };
+                all.conclude(run, Conclusion::undecided(&Symptom { signature, key: None }, open));
+            }
+            let first = "linearizable: 0".into();
+            (all.standing(&first), all.passes(&first, true))
+        };
+
+        assert_eq!(soak(&[900, 900], &[], true), (Standing::Doubt, true));
+        assert_eq!(soak(&[900], &[], false), (Standing::Doubt, false));
+        assert_eq!(soak(&[1], &[], true), (Standing::Lead, false));
+        assert_eq!(soak(&[900; 3], &[], true), (Standing::Lead, false));
+        assert_eq!(soak(&[1; 3], &["linearizable: 0"], true), (Standing::Doubt, true));
     }
 
     #[test]
