@@ -9,12 +9,17 @@ use crate::scene::{Outcome, Scene, read_json};
 /// A crash, a hang, a lag, a refusal and a lost write.
 const FLAWS: [&str; 5] = ["crash", "deadlock", "never-applies", "refuses-writes", "loses-writes"];
 const SOAK: &str = "soak --mode lockstep --faults none --seed 1 --rate 40 --min-ok 10 \
-    --time-limit 8s --op-timeout 1s --recovery-limit 20s --runs 1 --max-undecided 1 --jobs 1 --fresh --shrink 0s --pack none --out night";
+    --op-timeout 1s --recovery-limit 20s --runs 1 --jobs 1 --fresh --shrink 0s --pack none --out night";
 
 /// Writes a system file whose nodes have these traits, such as `n2=crash,n3=deadlock`.
 fn system(scene: &Scene, name: &str, workload: &str, traits: &str) -> String {
     let text = SYSTEM.replace("{options.trait}", traits).replace("{options.victim}", "none");
-    scene.file(name, format!("defaults.workload = '{workload}'\n{text}"))
+    // The rounds of `api` wait for a crashed node, and a soak accepts no run that mostly waits.
+    let seconds = if workload == "api" { 1 } else { 8 };
+    scene.file(
+        name,
+        format!("defaults.workload = '{workload}'\ndefaults.time_limit = '{seconds}s'\n{text}"),
+    )
 }
 
 fn soak(scene: &Scene, workload: &str, traits: &str, flags: &str) -> Outcome {
@@ -141,7 +146,7 @@ fn launch_scripts_that_start_one_installed_server_compare_nothing() {
             scene.file(&format!("{build}/shelf.toml"), SYSTEM.replace("}/shelf'", "}/launch'"));
         }
         scene.whitewater(&format!(
-            "{SOAK} --workload read-write --system new/shelf.toml --base old/shelf.toml --allow-doubts"
+            "{SOAK} --time-limit 8s --workload read-write --system new/shelf.toml --base old/shelf.toml --allow-doubts"
         ))
     };
 
