@@ -20,7 +20,7 @@ use system::observer::Library::{EtcdRaft, HashicorpRaft, RaftRs};
 libfuzzer_sys::fuzz_target!(|text: &str| {
     for format in [EtcdRaft, RaftRs, HashicorpRaft] {
         let (mut replica, mut reader) = (library::Replica::default(), library::Reader::default());
-        let mut membership = library::Membership::default();
+        let mut membership = library::Membership::new(format);
         for line in text.lines().filter_map(|line| reader.read(format, line)) {
             membership.add(line.own.as_ref().unwrap_or(&"n1".into()), &line);
             for event in replica.push(&line, &Clone::clone) {

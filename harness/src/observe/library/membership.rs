@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::NodeId;
 
 use super::{Line, Says};
+use crate::system::observer::Library;
 
 /// Different nodes may give these hosts as their own.
 const SHARED_HOSTS: [&str; 6] = [":", "[::]:", "[::1]:", "0.0.0.0:", "127.0.0.1:", "localhost:"];
@@ -24,8 +25,8 @@ struct Member {
     has_voters: bool,
 }
 
-#[derive(Default)]
 pub struct Membership {
+    library: Library,
     members: BTreeMap<NodeId, Member>,
     loggers: BTreeSet<&'static str>,
     /// The members that gave each id as their own, and those that won each term.
@@ -34,6 +35,16 @@ pub struct Membership {
 }
 
 impl Membership {
+    pub fn new(library: Library) -> Membership {
+        Membership {
+            library,
+            members: BTreeMap::new(),
+            loggers: BTreeSet::new(),
+            owners: BTreeMap::new(),
+            winners: BTreeMap::new(),
+        }
+    }
+
     pub fn add(&mut self, writer: &NodeId, line: &Line) {
         let member = self.members.entry(writer.clone()).or_default();
         member.named.extend(line.unique_id().into_iter().chain(&line.peers).cloned());
@@ -70,6 +81,12 @@ impl Membership {
         let firsts = Vec::from_iter(circles.0.iter().filter_map(|it| it.first().copied()));
         if let [one, other, ..] = firsts[..] {
             return Some(unconnected(one, other));
+        }
+
+        // etcd's raft and raft-rs log the voters of even a cluster of one. If no line names any, the
+        // user has selected the lines, and so asserts that they belong together.
+        if circles.0.is_empty() && self.library != Library::HashicorpRaft {
+            return None;
         }
 
         // Lines may be missing, so a stranger is harmless until it would be accused.

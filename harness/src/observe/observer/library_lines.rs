@@ -81,7 +81,8 @@ impl Observer {
         let text = without_colours(text);
         let reader = lines.readers.entry(node.clone()).or_default();
         let Some(line) = reader.read(lines.library, &text) else { return };
-        lines.memberships.entry(line.group.clone()).or_default().add(node, &line);
+        let membership = lines.memberships.entry(line.group.clone());
+        membership.or_insert_with(|| Membership::new(lines.library)).add(node, &line);
         lines.has_lines = true;
         if let Says::WinsUnknownTerm = line.says {
             self.sync();

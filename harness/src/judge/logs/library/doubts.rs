@@ -16,7 +16,7 @@ const MERGED: &str = "this may be another node's line: give each node its own fi
 impl Group<'_> {
     /// Refuses the lines of different products, and of members that know nothing of each other.
     pub(super) fn check_unity(&self) -> Result<(), String> {
-        let mut membership = Membership::default();
+        let mut membership = Membership::new(self.library);
         for (member, records) in &self.members {
             records.iter().for_each(|it| membership.add(member, &it.line));
         }

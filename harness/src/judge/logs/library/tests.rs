@@ -213,6 +213,13 @@ fn hashicorp_raft_proves_a_term_only_with_its_victory() {
 }
 
 #[test]
+fn selected_lines_that_name_no_peer_are_those_of_one_cluster() {
+    let winner = |id| log(1, &format!("{id} became leader at term 12"));
+    expect(EtcdRaft, &[winner("1a"), winner("1c")], Violation, "two-leaders");
+    expect(EtcdRaft, &[log(1, WINNER), winner("1c")], Unknown, "no line connects");
+}
+
+#[test]
 fn neither_a_forced_cluster_nor_a_mistaken_follower_accuses_anybody() {
     let alone =
         format!("{}; 1b became candidate at term 13; 1b became leader at term 13", start("1b", 12));
