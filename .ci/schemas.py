@@ -19,7 +19,7 @@ OTHER_FORMATS = [
     r"(.*/)?(Cargo|book|clippy|deny|rustfmt)\.toml",
     # Overrides of a Compose file, and the table of Compose's keys.
     r".*/whitewater\.toml",
-    r"harness/src/system/compose/keys\.toml",
+    r"harness/cluster/src/system/compose/keys\.toml",
     r"bench/rebuilds\.toml",
     # Workload files.
     r"docs/examples/tickets/tickets\.toml",

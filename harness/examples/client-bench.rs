@@ -15,6 +15,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use cluster::update;
+use engine::coordinator::Snapshot;
+use engine::driver::Watcher;
 use nix::sys::resource::{Usage, UsageWho, getrusage};
 use nix::sys::time::TimeVal;
 use protocol::error_code;
@@ -22,21 +25,18 @@ use protocol::launch::NodeConfig;
 use protocol::message::{Body, Envelope, Reply, Request};
 use results::scenario::Mode;
 use results::{PartialSettings, Span};
+use search::run::{Prepared, RunResult};
 use serde_json::Value as Json;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
-use whitewater::coordinator::Snapshot;
-use whitewater::driver::Watcher;
-use whitewater::run::{Prepared, RunResult};
-use whitewater::update;
 
 const CLIENTS: u32 = 64;
 const LONG: Duration = Duration::from_secs(5);
 
 fn main() -> ExitCode {
-    if let Some(code) = whitewater::host::guardian::run_if_asked() {
+    if let Some(code) = cluster::host::guardian::run_if_asked() {
         return code;
     }
     let args: Vec<String> = std::env::args().skip(1).collect();

@@ -6,8 +6,8 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use cluster::host::guardian::{Guardian, GuardianCommand, Options};
 use tokio::io::{AsyncBufReadExt as _, BufReader};
-use whitewater::host::guardian::{Guardian, GuardianCommand, Options};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
@@ -48,7 +48,7 @@ async fn host(program: PathBuf, mode: &str) -> Result<(), String> {
     }
 }
 
-fn to_json(event: &whitewater::host::guardian::GuardianEvent) -> Result<String, String> {
+fn to_json(event: &cluster::host::guardian::GuardianEvent) -> Result<String, String> {
     serde_json::to_string(event).map_err(|error| error.to_string())
 }
 

@@ -16,13 +16,13 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
+use cluster::update;
+use engine::coordinator::Snapshot;
+use engine::driver::Watcher;
 use results::scenario::Mode;
 use results::{PartialSettings, Settings, Span};
+use search::run::{Finished, Prepared, RunResult};
 use tokio::sync::mpsc;
-use whitewater::coordinator::Snapshot;
-use whitewater::driver::Watcher;
-use whitewater::run::{Finished, Prepared, RunResult};
-use whitewater::update;
 
 struct Quiet;
 
@@ -31,7 +31,7 @@ impl Watcher for Quiet {
 }
 
 fn main() -> ExitCode {
-    if let Some(code) = whitewater::host::guardian::run_if_asked() {
+    if let Some(code) = cluster::host::guardian::run_if_asked() {
         return code;
     }
 

@@ -12,9 +12,9 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use cluster::net::{Network, NetworkConfig, Placement, Subnet};
 use protocol::NodeId;
 use protocol::framing::Framing;
-use whitewater::net::{Network, NetworkConfig, Placement, Subnet};
 
 const CONNECTIONS: usize = 64;
 const REQUEST_BYTES: usize = 100;

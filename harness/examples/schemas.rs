@@ -5,13 +5,14 @@
 use std::path::PathBuf;
 
 use anyhow::Context;
+use cluster::system::System;
+use judge::triage::known::Known;
 use regex_lite::Regex;
 use results::scenario::PartialSettings;
 use schemars::generate::SchemaSettings;
 use schemars::transform::RecursiveTransform;
 use schemars::{JsonSchema, Schema};
 use serde_json::{Value as Json, json};
-use whitewater::{Known, System};
 
 /// The type, name and alias of each `#[serde(alias)]`, which schemars ignores.
 const ALIASES: [(&str, &str, &str); 4] = [

@@ -1,42 +1,19 @@
-//! The `whitewater` program: injects faults into clusters and checks the results.
+//! The commands of the `whitewater` program.
 //!
-//! `docs/internals/architecture.md` describes the data flow and each module. [`cli`] parses the
-//! command line, [`search`] chooses scenarios, and [`run`] executes one. During a run the
-//! [`coordinator`] decides, and a [`driver`] acts on the [`host`] and the [`net`].
+//! [`cli`] parses the command line and prints the results. The work is done by the crates `cluster`,
+//! `engine`, `judge` and `search`, which `docs/internals/architecture.md` describes.
+//!
+//! This crate never decides a verdict of a run, or whether a failure is accepted.
 
-#![expect(missing_docs, reason = "nothing but the program and its tests uses this library")]
+#![expect(missing_docs, reason = "only the program and its tests use this library")]
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]
 
 #[macro_use]
-mod update;
+extern crate cluster;
 
 pub mod browse;
 pub mod cli;
 mod conform;
-pub mod coordinator;
 pub mod debug;
-mod difference;
-pub mod driver;
 #[cfg(target_arch = "x86_64")]
 mod exec;
-pub mod host;
-pub mod judge;
-pub mod manifest;
-mod nemesis;
-pub mod net;
-mod observe;
-mod pack;
-pub mod programs;
-pub mod run;
-pub mod search;
-mod secrets;
-mod system;
-mod time;
-mod triage;
-mod words;
-
-#[cfg(feature = "schema")]
-pub use {system::System, triage::known::Known};
-
-#[cfg(test)]
-mod testing;

@@ -2,7 +2,9 @@
 
 use std::process::ExitCode;
 
-use whitewater::{cli, debug, driver, host, net, programs};
+use cluster::{host, net, programs};
+use engine::driver;
+use whitewater::{cli, debug};
 
 /// The hidden subcommand that runs a node of the reference Raft, for the built-in system `raft`.
 const REFERENCE_NODE: &str = "reference-node";

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use whitewater::host::doctor::{Capability, Options, examine};
+use cluster::host::doctor::{Capability, Options, examine};
 
 fn examine_with(program: &str) -> Vec<Capability> {
     let dir = std::env::temp_dir().join("whitewater-absent/results/runs");

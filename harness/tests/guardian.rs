@@ -12,15 +12,15 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use cluster::host::guardian::{
+    ExitStatus, Exited, Guardian, GuardianCommand, GuardianError, GuardianEvent, Mode, NodeSignal,
+    Options, Process, StartNode, descendants_of, process_table,
+};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use protocol::launch::{LAUNCH_FORMAT, NodeConfig, Timing};
 use tokio::sync::mpsc::Receiver;
-use whitewater::host::guardian::{
-    ExitStatus, Exited, Guardian, GuardianCommand, GuardianError, GuardianEvent, Mode, NodeSignal,
-    Options, Process, StartNode, descendants_of, process_table,
-};
 
 use support::{MARK, WAIT_TIMEOUT, example, marked, wait_until, whitewater};
 

@@ -7,18 +7,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use cluster::net::rule::CompiledRules;
+use cluster::net::{
+    ConnectError, DelayShape, Effect, FaultCounters, FaultId, Link, LinkTable, MessageFate,
+    MessageRecord, Network, NetworkConfig, Placement, RecvError, SendError, Subnet, TableError,
+    TcpEffect,
+};
 use nix::sys::socket::{setsockopt, sockopt};
 use protocol::NodeId;
 use protocol::framing::Framing;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
-use whitewater::net::rule::CompiledRules;
-use whitewater::net::{
-    ConnectError, DelayShape, Effect, FaultCounters, FaultId, Link, LinkTable, MessageFate,
-    MessageRecord, Network, NetworkConfig, Placement, RecvError, SendError, Subnet, TableError,
-    TcpEffect,
-};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 const F1: FaultId = FaultId(1);
@@ -293,11 +293,11 @@ async fn drop_probabilities_of_one_and_zero_are_exact() {
 #[tokio::test]
 async fn the_proxy_drops_exactly_the_messages_that_the_rules_select() {
     let effect = Effect::Drop { probability: 0.4 };
-    let rules = [whitewater::net::rule::LinkRule { fault: F1, effect }];
-    let delivery = whitewater::net::Delivery::Lossy;
+    let rules = [cluster::net::rule::LinkRule { fault: F1, effect }];
+    let delivery = cluster::net::Delivery::Lossy;
     let engine = CompiledRules::new(&rules, &link("n1", "n2"), delivery, SEED);
     let survivors: String = (0..200)
-        .filter(|&number| engine.decide(number, 0) == whitewater::net::rule::Fate::PASS)
+        .filter(|&number| engine.decide(number, 0) == cluster::net::rule::Fate::PASS)
         .map(|number| format!("m{number}\n"))
         .collect();
     for _ in 0..2 {

@@ -5,13 +5,12 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 
+use cluster::host::cpu_meter::CPU_STAT;
+use cluster::manifest::Manifest;
 use results::scenario::Mode;
 use results::{RunDir, RunVerdict};
 use serde::Serialize;
 use serde_json::{Value as Json, json};
-
-use crate::host::cpu_meter::CPU_STAT;
-use crate::manifest::Manifest;
 
 /// The length of an excerpt, and its context before the first difference, in characters.
 const EXCERPT_CHARS: usize = 400;
@@ -69,7 +68,7 @@ impl Comparison {
         let text = |error: results::Error| error.to_string();
         let open = |path: &Path| -> Result<(RunDir, Manifest, Option<RunVerdict>), String> {
             let run = RunDir::open(path).map_err(text)?;
-            crate::secrets::seen::add_run(&run);
+            cluster::secrets::seen::add_run(&run);
             let manifest = Manifest::read(&run.manifest()).map_err(text)?;
             let verdict = run.verdict().exists().then(|| RunVerdict::read(&run.verdict()));
             Ok((run, manifest, verdict.transpose().map_err(text)?))

@@ -2,12 +2,13 @@
 
 use std::path::Path;
 
+use judge::triage::attribution::Standing;
+use search::change::report::{Fact, Report};
+use search::soak::change::{ChangeSummary, DESCRIBED_MAX};
+
 use super::output::{BOLD, RED, YELLOW};
 use super::text::{Page, plain};
 use super::verdict_text::TEXT_AT;
-use crate::search::change::report::{Fact, Report};
-use crate::search::soak::change::{ChangeSummary, DESCRIBED_MAX};
-use crate::triage::attribution::Standing;
 
 fn heading(page: &mut Page, standing: Standing, text: &str) {
     let label = match standing {

@@ -7,17 +7,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use checker::transactions::{Isolation, Requirement, Waivers};
 use clap::Args;
+use cluster::host::panics;
+use cluster::system::observer::Library;
+use judge::subjects::{Discovery, Subject};
+use judge::triage::known::Known;
+use judge::{CheckerChoice, HistoryRules, Init, JudgeError};
 use results::history::Content;
 use results::{BudgetLimits, HarnessFailure, Overall, RunVerdict, exit_code};
+use search::interrupts::Signals;
 use serde_json::Value as Json;
 
 use super::{Format, help, known, output, report, usage_error, verdict_table, verdict_text};
-use crate::host::panics;
-use crate::judge::subjects::{Discovery, Subject};
-use crate::judge::{self, CheckerChoice, HistoryRules, Init, JudgeError};
-use crate::search::interrupts::Signals;
-use crate::system::observer::Library;
-use crate::triage::known::Known;
 
 /// Stack size of the checking threads: the usual size of a main thread's stack.
 const STACK_BYTES: usize = 8 << 20;
@@ -96,9 +96,9 @@ pub fn main(arguments: &Arguments) -> u8 {
     let mut found = Discovery::default();
     found.library = arguments.library;
     for path in &arguments.paths {
-        match crate::pack::records_at(path) {
+        match search::pack::records_at(path) {
             Ok(path) => found.add_path_or_logs(&path),
-            Err(why) if crate::driver::storage::lack_of_space(&why).is_some() => {
+            Err(why) if engine::driver::storage::lack_of_space(&why).is_some() => {
                 return usage_error(&why);
             }
             Err(why) => found.errors.push(why),
@@ -295,11 +295,11 @@ fn judge_one(
     let before = panics::count();
     let judged = std::panic::catch_unwind(AssertUnwindSafe(|| match subject {
         Subject::Run(run) => {
-            crate::secrets::seen::add_run(run);
+            cluster::secrets::seen::add_run(run);
             judge::run_dir(run, options)
         }
         Subject::History(source) => judge::history_file(source, rules, options),
-        Subject::Logs(logs) => logs.judge(options, known),
+        Subject::Logs(logs) => logs.judge(options, &known::KnownExcuses(known)),
     }));
     judged.unwrap_or_else(|_| {
         let failure = HarnessFailure {

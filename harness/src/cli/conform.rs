@@ -4,8 +4,10 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::{Args, ValueEnum};
+use engine::driver::storage;
 use results::scenario::Mode;
 use results::{DEFAULT_OUT, PartialSettings, exit_code};
+use search::interrupts::Interrupts;
 use serde_json::Value as Json;
 
 use super::output::{self, BOLD, DIM, GREEN, RED, YELLOW};
@@ -13,8 +15,6 @@ use super::scenario_flags::{self, OverrideFlags};
 use super::terminal::Terminal;
 use super::{help, runtime};
 use crate::conform::{self, Report, Request, Row, Status};
-use crate::driver::storage;
-use crate::search::interrupts::Interrupts;
 
 /// The terminal column at which the text after a status label starts.
 const COLUMN: usize = 13;

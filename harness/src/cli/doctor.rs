@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use cluster::host::doctor::{Options, examine};
 use results::{DEFAULT_OUT, exit_code};
 
 use super::{Format, help, output};
-use crate::host::doctor::{Options, examine};
 
 /// Flags of `doctor`.
 #[derive(Args)]

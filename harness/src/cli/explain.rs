@@ -6,8 +6,15 @@ use std::time::Instant;
 
 use anyhow::Context as _;
 use clap::Args;
+use cluster::host::scratch::Scratch;
+use judge::signature::Signature;
 use results::timeline::Step;
 use results::{Span, exit_code};
+use search::executor::processors;
+use search::explain::{Explanation, Probe, Rise, explain, is_significant, trend};
+use search::frontend::usage;
+use search::launcher::{Launcher, recurrences};
+use search::replay::Replay;
 use serde_json::{Value as Json, json};
 
 use super::output::{BOLD, YELLOW};
@@ -16,13 +23,6 @@ use super::terminal::{Terminal, listen};
 use super::text::Page;
 use super::verdict_text::TEXT_AT;
 use super::{Format, help, output, runtime};
-use crate::host::scratch::Scratch;
-use crate::judge::signature::Signature;
-use crate::search::executor::processors;
-use crate::search::explain::{Explanation, Probe, Rise, explain, is_significant, trend};
-use crate::search::frontend::usage;
-use crate::search::launcher::{Launcher, recurrences};
-use crate::search::replay::Replay;
 
 /// The number of events printed from before the rise in failure rate, and from each end of a long
 /// list.

@@ -6,25 +6,25 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use clap::Args;
+use cluster::host::output_file;
+use cluster::host::scratch::Scratch;
+use cluster::manifest::{Entry, Input, Listing, Manifest};
+use cluster::secrets::Secrets;
+use judge::signature::Signature;
 use results::scenario::Overrides;
 use results::{RunDir, Settings, Span, exit_code};
+use search::executor;
+use search::frontend::Frontend as _;
+use search::issue::trials::{FEW_SEEDS, Trials};
+use search::issue::{FirstCause, Issue, first_cause};
+use search::launcher::Launcher;
+use search::replay::Replay;
+use search::run::page::verdict_of;
+use search::shrink::explicit;
 
 use super::terminal::{Terminal, listen};
 use super::{output, runtime, usage_error};
 use crate::browse::export::{self, Format};
-use crate::host::output_file;
-use crate::host::scratch::Scratch;
-use crate::judge::signature::Signature;
-use crate::manifest::{Entry, Input, Listing, Manifest};
-use crate::run::page::verdict_of;
-use crate::search::executor;
-use crate::search::frontend::Frontend as _;
-use crate::search::issue::trials::{FEW_SEEDS, Trials};
-use crate::search::issue::{FirstCause, Issue, first_cause};
-use crate::search::launcher::Launcher;
-use crate::search::replay::Replay;
-use crate::search::shrink::explicit;
-use crate::secrets::Secrets;
 
 /// Flags of `export`.
 #[derive(Args)]
@@ -97,7 +97,7 @@ fn write_pack(run: &RunDir, manifest: &Manifest, out: Option<&Path>) -> Result<(
     };
     let (path, mut listing) = (out.unwrap_or(default.as_ref()), Listing::default());
     output_file::write(path, run.path(), "", |out| {
-        crate::pack::archive(run, out)
+        search::pack::archive(run, out)
             .map(|it| listing = it)
             .map_err(|it| std::io::Error::other(format!("{it:#}")))
     })?;
@@ -166,7 +166,7 @@ fn issue(
     output::print_note(
         "read the report before you publish it: a secret under an inconspicuous name is not masked",
     );
-    Ok(crate::system::originals::restore(page, &scenario, &Default::default()))
+    Ok(cluster::system::originals::restore(page, &scenario, &Default::default()))
 }
 
 /// Runs the run's faults and operations as a script, so that other seeds take the same steps.

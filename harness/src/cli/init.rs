@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use cluster::system::kit;
 use results::exit_code;
 use serde_json::json;
 
 use super::verdict_text::shown;
 use super::{Format, help, output, usage_error};
-use crate::system::kit;
 
 /// Flags of `init`.
 #[derive(Args)]
@@ -50,7 +50,7 @@ enum Ci {
 }
 
 fn print_translation(file: &str) -> u8 {
-    let system = match crate::system::System::load(file) {
+    let system = match cluster::system::System::load(file) {
         Ok(system) => system,
         Err(error) => return usage_error(&error),
     };

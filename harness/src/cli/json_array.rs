@@ -32,7 +32,7 @@ impl JsonArray {
     /// The write failed.
     pub fn push(&self, element: &impl Serialize) -> std::io::Result<()> {
         let text = serde_json::to_string_pretty(element)?.replace('\n', "\n  ");
-        let text = crate::secrets::seen::mask().json(&text);
+        let text = cluster::secrets::seen::mask().json(&text);
 
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if state.is_closed {

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
+use judge::logs::Excuses;
+use judge::triage::known::Known;
+use judge::triage::trial::Wanted;
 use results::{Overall, RunDir, RunVerdict};
+use search::{findings, known_file};
 
 use super::output;
-use crate::judge::logs::Excuses;
-use crate::search::{findings, known_file};
-use crate::triage::known::Known;
-use crate::triage::trial::Wanted;
 
 /// The entries that have not expired.
 pub fn read(path: Option<&Path>) -> Result<Known, String> {
@@ -36,12 +36,15 @@ pub fn remainder(known: &Known, verdict: &RunVerdict, run: Option<&RunDir>) -> O
     }
 }
 
-impl Excuses for Known {
+/// Applies known failures to the clusters of a log.
+pub struct KnownExcuses<'a>(pub &'a Known);
+
+impl Excuses for KnownExcuses<'_> {
     fn skips(&self, labels: &str) -> bool {
-        self.failure.iter().any(|it| it.skips_cluster() && it.applies_to(labels))
+        self.0.failure.iter().any(|it| it.skips_cluster() && it.applies_to(labels))
     }
 
     fn accepts(&self, labels: &str, verdict: &RunVerdict) -> bool {
-        remainder(&self.within(labels), verdict, None) == Overall::Valid
+        remainder(&self.0.within(labels), verdict, None) == Overall::Valid
     }
 }

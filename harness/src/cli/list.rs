@@ -4,6 +4,10 @@ use checker::families::{self, Failures, Family, raft};
 use checker::invariants::Invariant;
 use clap::builder::ArgPredicate;
 use clap::{Args, ValueEnum};
+use cluster::nemesis;
+use cluster::system::observer::Observers;
+use cluster::system::{self, Options, Places, System};
+use judge::CheckerChoice;
 use protocol::describe::{Describe, NodeOption};
 use results::exit_code;
 use results::scenario::Mode;
@@ -15,10 +19,6 @@ use workloads::catalogue::{CATALOGUE, Entry};
 use super::list_sites::rows as sites;
 use super::verdict_text::text_of;
 use super::{Format, help, output, usage_error};
-use crate::judge::CheckerChoice;
-use crate::nemesis;
-use crate::system::observer::Observers;
-use crate::system::{self, Options, Places, System};
 
 /// Flags of `list`.
 #[derive(Args)]

@@ -5,11 +5,10 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use cluster::system::{self, Places, Sites, System};
 use results::scenario::Overrides;
 use serde_json::{Value as Json, json};
 use tracer::symbols::{Image, NoSites, Scope};
-
-use crate::system::{self, Places, Sites, System};
 
 /// The sites whose name contains `pattern`. Sites outside the scope are listed only if no site
 /// inside the scope matches.

@@ -5,13 +5,13 @@ use std::time::Duration;
 use checker::transactions::Isolation;
 use clap::error::{ContextKind, ErrorKind};
 use clap::{Args, FromArgMatches as _, Subcommand};
+use cluster::host::machine;
+use cluster::host::shell::quoted;
+use cluster::system::maelstrom::{NodeCommand, words};
 use results::{DEFAULT_OUT, Span};
+use search::frontend::usage;
 
 use super::{help, output, run};
-use crate::host::machine;
-use crate::host::shell::quoted;
-use crate::search::frontend::usage;
-use crate::system::maelstrom::{NodeCommand, words};
 
 /// The timeouts of Maelstrom's clients: the general timeout, and the minimum for `lin-kv`.
 const TIMEOUT_MS: u64 = 5_000;

@@ -46,19 +46,18 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser, Subcommand, ValueEnum};
+use cluster::host::{logging, panics};
+use engine::driver::storage;
 use results::exit_code;
-
-use crate::driver::storage;
-use crate::host::{logging, panics};
-use crate::run::UsageError;
-use crate::search::shrink::job::NotReproduced;
+use search::run::UsageError;
+use search::shrink::job::NotReproduced;
 
 /// The flag of all commands that build a system. It applies to the whole process.
 const REBUILD: &str = "rebuild";
 
 /// Fault-injection testing for Raft and other replicated systems.
 #[derive(Parser)]
-#[command(name = "whitewater", version = crate::host::release::name(), after_long_help = help::program())]
+#[command(name = "whitewater", version = cluster::host::release::name(), after_long_help = help::program())]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -219,7 +218,7 @@ pub fn main() -> ExitCode {
     if let Ok(Some((_, flags))) = matches.as_ref().map(clap::ArgMatches::subcommand)
         && matches!(flags.try_get_one(REBUILD), Ok(Some(true)))
     {
-        crate::system::force_rebuilds();
+        cluster::system::force_rebuilds();
     }
     let arguments = match matches.and_then(|matches| Arguments::from_arg_matches(&matches)) {
         Ok(arguments) => arguments,

@@ -5,23 +5,23 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use cluster::host::cpu_meter::{CPU_STAT, CpuMeter};
+use cluster::host::shell::quoted;
+use judge::causes::causes;
+use judge::signature::Signature;
+use judge::triage::statistics::Counts;
+use judge::{Disruption, unchecked_in, unchecked_text};
 use results::coverage::Coverage;
 use results::{CheckVerdict, HarnessFailure, Overall, RunDir, RunVerdict, exit_code};
+use search::interrupts::Interrupts;
+use search::launcher::Failure;
+use search::run::{Finished, Prepared, Repeated, RunResult, storage_problem};
 
 use super::json_array::{ClosedAtEnd, JsonArray};
 use super::output::{self, BOLD, GREEN, RED, YELLOW};
 use super::report;
 use super::text::{self, Page};
 use super::verdict_text::{self, TEXT_AT, plural, shown, text_of};
-use crate::host::cpu_meter::{CPU_STAT, CpuMeter};
-use crate::host::shell::quoted;
-use crate::judge::causes::causes;
-use crate::judge::signature::Signature;
-use crate::judge::{self, Disruption, unchecked_in, unchecked_text};
-use crate::run::{Finished, Prepared, Repeated, RunResult, storage_problem};
-use crate::search::interrupts::Interrupts;
-use crate::search::launcher::Failure;
-use crate::triage::statistics::Counts;
 
 /// The most failed runs that a summary lists.
 const LISTED: usize = 20;

@@ -9,12 +9,12 @@ use std::os::fd::AsFd;
 use std::sync::{Mutex, PoisonError};
 
 use clap::builder::styling::{AnsiColor, Effects, Style};
+use cluster::secrets::seen;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use results::is_control;
 use serde::Serialize;
 
 use super::text::{self, Page};
-use crate::secrets::seen;
 
 pub const PLAIN: Style = Style::new();
 pub const BOLD: Style = Style::new().effects(Effects::BOLD);

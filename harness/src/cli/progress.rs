@@ -3,14 +3,14 @@
 use std::io::IsTerminal;
 use std::time::Duration;
 
+use engine::coordinator::Snapshot;
+use engine::driver::Watcher;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
+use search::launcher::Unwatched;
 
 use super::output;
 use super::text::{self, Page, shortened};
 use super::verdict_text::plural;
-use crate::coordinator::Snapshot;
-use crate::driver::Watcher;
-use crate::search::launcher::Unwatched;
 
 /// The width of the bar, including the trailing space.
 const BAR_COLUMNS: usize = 13;

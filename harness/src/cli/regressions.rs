@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use results::exit_code;
+use search::regressions::{Report, Request, Row, WEAK_EVIDENCE, run};
 
 use super::output::{BOLD, GREEN, RED};
 use super::terminal::Terminal;
 use super::verdict_text::{TEXT_AT, cpu_time, plural, shown};
 use super::{Format, output};
-use crate::search::regressions::{Report, Request, Row, WEAK_EVIDENCE, run};
 
 /// The default directory of regression tests.
 pub const DEFAULT_DIR: &str = "results/corpus";

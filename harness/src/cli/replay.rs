@@ -4,8 +4,17 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
+use cluster::manifest::Manifest;
+use judge::causes::{causes, findings};
+use judge::signature::Signature;
+use judge::triage::statistics::Rate;
 use results::scenario::Branch;
 use results::{RunVerdict, exit_code};
+use search::executor::processors;
+use search::frontend::usage;
+use search::launcher::{recurrences, violations};
+use search::replay::{self, Difference, Replay, Survival, first_difference};
+use search::run::{Finished, RunResult};
 use serde_json::{Value as Json, json};
 
 use super::output::{BOLD, GREEN, YELLOW};
@@ -13,15 +22,6 @@ use super::reproduce::{self, HistoryFlags, OutputFlags};
 use super::terminal::Terminal;
 use super::verdict_text::{self, TEXT_AT, plural, shown};
 use super::{Format, help, output, runtime, variants};
-use crate::judge::causes::{causes, findings};
-use crate::judge::signature::Signature;
-use crate::manifest::Manifest;
-use crate::run::{Finished, RunResult};
-use crate::search::executor::processors;
-use crate::search::frontend::usage;
-use crate::search::launcher::{recurrences, violations};
-use crate::search::replay::{self, Difference, Replay, Survival, first_difference};
-use crate::triage::statistics::Rate;
 
 /// The default of `--repeat` in real time.
 const TIMES_DEFAULT: u32 = 10;
@@ -59,7 +59,7 @@ pub struct Arguments {
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let OutputFlags { out, verbose, format } = &arguments.output;
     // `replay HISTORY` is the old form of `reproduce`.
-    if !crate::pack::is_archive(&arguments.run)
+    if !search::pack::is_archive(&arguments.run)
         && let Some(history) = reproduce::history_at(&arguments.run)?
     {
         if arguments.variants.is_some() || arguments.branch.is_some() {

@@ -6,17 +6,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
+use cluster::host::output_file;
+use cluster::host::shell::quoted;
+use cluster::manifest::Manifest;
+use judge::Watch;
+use judge::subjects::Subject;
 use results::code_coverage::CodeCoverage;
 use results::{BudgetLimits, RunDir, RunVerdict, ShouldStop, exit_code};
+use search::pack;
+use search::run::page;
 
 use super::{output, usage_error};
-use crate::host::output_file;
-use crate::host::shell::quoted;
-use crate::judge::Watch;
-use crate::judge::subjects::Subject;
-use crate::manifest::Manifest;
-use crate::pack;
-use crate::run::page;
 
 /// The minimum time for rendering a page, even if the check has used up its budget.
 const PAGE_TIME_MIN: Duration = Duration::from_secs(1);

@@ -6,8 +6,14 @@ use std::time::{Duration, Instant};
 
 use checker::transactions::{Isolation, Requirement, Waivers};
 use clap::Args;
+use cluster::host::cpu_meter::CpuMeter;
+use judge::subjects::{Discovery, Subject};
+use judge::{CheckerChoice, HistoryRules, Init};
 use results::history::HistorySource;
 use results::{DEFAULT_OUT, PartialSettings, Span, exit_code};
+use search::frontend::usage;
+use search::reproduce::{Anomaly, Limits, Outcome, Reproduction};
+use search::run::UsageError;
 use serde_json::{Value as Json, json};
 
 use super::output::{BOLD, YELLOW};
@@ -15,12 +21,6 @@ use super::scenario_flags::{OverrideFlags, ScenarioFlags};
 use super::terminal::Terminal;
 use super::verdict_text::{self, TEXT_AT, plural, shown};
 use super::{Format, help, output, report, runtime};
-use crate::host::cpu_meter::CpuMeter;
-use crate::judge::subjects::{Discovery, Subject};
-use crate::judge::{CheckerChoice, HistoryRules, Init};
-use crate::run::UsageError;
-use crate::search::frontend::usage;
-use crate::search::reproduce::{Anomaly, Limits, Outcome, Reproduction};
 
 const BUDGET_DEFAULT: Duration = Duration::from_secs(120);
 /// The maximum number of untranslated items in the text output. The JSON output lists them all.

@@ -3,8 +3,15 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
+use cluster::host::cpu_meter::CpuMeter;
+use cluster::host::machine;
 use results::scenario::Seeds;
 use results::{DEFAULT_OUT, PartialSettings, exit_code};
+use search::campaign::Campaign;
+use search::executor::processors;
+use search::frontend::{Frontend as _, usage};
+use search::interrupts::Interrupts;
+use search::run::Prepared;
 
 use super::outcomes::{Outcomes, Style};
 use super::regressions::{self, DEFAULT_DIR};
@@ -12,13 +19,6 @@ use super::scenario_flags::ScenarioFlags;
 use super::terminal::Terminal;
 use super::verdict_text::plural;
 use super::{Format, failed, help, output, progress, runtime};
-use crate::host::cpu_meter::CpuMeter;
-use crate::host::machine;
-use crate::run::Prepared;
-use crate::search::campaign::Campaign;
-use crate::search::executor::processors;
-use crate::search::frontend::{Frontend as _, usage};
-use crate::search::interrupts::Interrupts;
 
 /// Flags of `run`. Each key of a scenario file has one; flags win.
 #[derive(Args)]
@@ -94,7 +94,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         (None, scenario) if arguments.corpus => (arguments.corpus_dir.as_path(), scenario),
         (None, scenario) => return run_scenario(arguments, scenario),
     };
-    let request = crate::search::regressions::Request {
+    let request = search::regressions::Request {
         folder,
         system: arguments.flags.system_file(),
         overrides: &arguments.flags.overrides.get(),
@@ -122,8 +122,8 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
             if soak.is_dir()
                 && let Some(seeds) = seeds.take_if(|it| it.end - it.start == 1) =>
         {
-            let shards = crate::search::soak::merge::find(&[soak.into()]).map_err(usage)?;
-            crate::search::soak::repeat::scenario(soak, &shards, seeds.start).map_err(usage)?
+            let shards = search::soak::merge::find(&[soak.into()]).map_err(usage)?;
+            search::soak::repeat::scenario(soak, &shards, seeds.start).map_err(usage)?
         }
         Some(soak) if soak.join("plan.json").exists() => {
             return Err(usage("name one run of this soak with --seed").into());
@@ -132,8 +132,8 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
             .map_err(|error| usage(as_system(file).unwrap_or(error.to_string())))?,
         None => PartialSettings::default(),
     };
-    let given = crate::run::overlaid(file, arguments.flags.scenario());
-    let resolution = crate::run::resolve_with_origins(given).map_err(usage)?;
+    let given = search::run::overlaid(file, arguments.flags.scenario());
+    let resolution = search::run::resolve_with_origins(given).map_err(usage)?;
     if arguments.verbose {
         resolution.explain().iter().for_each(|line| output::print_note(line));
     }
@@ -235,14 +235,14 @@ fn notes(prepared: &Prepared, verbose: bool) {
 /// The advice for a system that was given in the place of a scenario.
 fn as_system(file: &std::path::Path) -> Option<String> {
     let name = file.to_str()?;
-    let flag = if crate::system::is_compose(file) {
+    let flag = if cluster::system::is_compose(file) {
         "--compose"
     } else {
-        crate::system::System::load(name).ok().map(|_| "--system")?
+        cluster::system::System::load(name).ok().map(|_| "--system")?
     };
     Some(format!(
         "{} is a system, and not a scenario:\n  whitewater run {flag} {}",
         results::shown(file),
-        crate::host::shell::quoted(name)
+        cluster::host::shell::quoted(name)
     ))
 }

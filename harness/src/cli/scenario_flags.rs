@@ -1,6 +1,7 @@
 //! Flags for the keys of a scenario, shared by all commands that start runs.
 
 use clap::Args;
+use cluster::system::maelstrom::NodeCommand;
 use protocol::launch::Disk;
 use results::power_loss::DiskModel;
 use results::scenario::{
@@ -8,8 +9,6 @@ use results::scenario::{
 };
 use results::{BudgetLimits, Date, PartialSettings, Span};
 use serde_json::Value as Json;
-
-use crate::system::maelstrom::NodeCommand;
 
 /// Flags that override the system file.
 #[derive(Args)]
@@ -49,7 +48,7 @@ impl OverrideFlags {
         overrides.upgrade_to.clone_from(&self.upgrade_to);
         overrides.rollback = self.rollback;
         overrides.trust_embedded = self.trust_embedded;
-        crate::run::make_absolute(&mut overrides.binary, &mut overrides.upgrade_to);
+        search::run::make_absolute(&mut overrides.binary, &mut overrides.upgrade_to);
         overrides
     }
 
@@ -303,7 +302,7 @@ pub fn option(text: &str) -> Result<(String, Json), String> {
 }
 
 pub fn compose(path: &str) -> Result<String, &'static str> {
-    crate::system::is_compose(path.as_ref())
+    cluster::system::is_compose(path.as_ref())
         .then(|| path.to_owned())
         .ok_or("expected a .yml or .yaml file")
 }

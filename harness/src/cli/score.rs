@@ -5,24 +5,24 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
+use cluster::host::machine;
+use cluster::nemesis::heuristics;
+use cluster::words::{plural, shown};
 use results::{Span, exit_code, write_atomically};
+use search::executor;
+use search::frontend::usage;
+use search::guide::{self, Search};
+use search::interrupts::Interrupts;
+use search::score::list::List;
+use search::score::table::{Row, Total, totals};
+use search::score::{Arm, DEFAULT, Score, Scores};
+use search::soak::plan::Shard;
 use serde_json::json;
 
 use super::scenario_flags::ScenarioFlags;
 use super::terminal::Terminal;
 use super::text::{Page, plain, shortened};
 use super::{Format, help, output, runtime};
-use crate::host::machine;
-use crate::nemesis::heuristics;
-use crate::search::executor;
-use crate::search::frontend::usage;
-use crate::search::guide::{self, Search};
-use crate::search::interrupts::Interrupts;
-use crate::search::score::list::List;
-use crate::search::score::table::{Row, Total, totals};
-use crate::search::score::{Arm, DEFAULT, Score, Scores};
-use crate::search::soak::plan::Shard;
-use crate::words::{plural, shown};
 
 /// The width of the column that lists a bug's checks. The JSON output lists them all.
 const CHECKS_COLUMNS: usize = 42;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use clap::Args;
 use results::exit_code;
+use search::interrupts::Signals;
 use tokio::net::TcpListener;
 
 use super::{output, usage_error};
 use crate::browse::serve::Server;
-use crate::search::interrupts::Signals;
 
 /// Flags of `serve`.
 #[derive(Args)]

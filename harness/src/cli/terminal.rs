@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use results::exit_code;
 use results::scenario::Settings;
+use search::frontend::Frontend;
+use search::interrupts::Signals;
+use search::run::{Prepared, SetupError};
 use tokio::runtime::Runtime;
 
 use super::output;
 use super::text::{self, plain, shortened};
-use crate::run::{Prepared, SetupError};
-use crate::search::frontend::Frontend;
-use crate::search::interrupts::Signals;
 
 /// The interval between progress lines without a terminal.
 const LINE_EVERY: Duration = Duration::from_secs(10);
@@ -39,7 +39,7 @@ impl Frontend for Terminal {
         output::print_step(&format!("preparing system {}", scenario.system));
         let mut progress = Progress::new();
         let prepared = Prepared::new_watched(scenario, &mut |line| progress.show(line))?;
-        crate::search::launcher::require_privileges(&prepared)?;
+        search::launcher::require_privileges(&prepared)?;
         prepared.pack_note().iter().for_each(|it| output::print_note(it));
         Ok(prepared)
     }

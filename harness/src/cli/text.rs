@@ -148,7 +148,7 @@ impl Page {
     /// An indented line is a command or a quotation, and is never wrapped.
     fn flow(&mut self, at: usize, hang: usize, text: &str) {
         // A line break within a secret would hide it from the mask of the whole page.
-        let text = crate::secrets::seen::masked(text);
+        let text = cluster::secrets::seen::masked(text);
 
         let mut at = at;
         for (number, paragraph) in text.trim_end().split('\n').enumerate() {

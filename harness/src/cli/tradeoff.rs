@@ -6,13 +6,13 @@ use std::time::Duration;
 use clap::Args;
 use results::scenario::NODES_MAX;
 use results::{CheckVerdict, DEFAULT_OUT, Overall, RunVerdict, Span, exit_code};
+use search::frontend::usage;
+use search::interrupts::Interrupts;
+use search::tradeoff::{Comparison, Partition, Row, SYSTEMS, Side};
 
 use super::terminal::Terminal;
 use super::text::{Page, plain};
 use super::{Format, help, output, progress, runtime};
-use crate::search::frontend::usage;
-use crate::search::interrupts::Interrupts;
-use crate::search::tradeoff::{Comparison, Partition, Row, SYSTEMS, Side};
 
 /// The default cluster size. With five nodes, the larger side of the partition (three nodes) is a
 /// majority but not a Byzantine quorum.

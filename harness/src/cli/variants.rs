@@ -5,27 +5,27 @@ use std::path::Path;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use cluster::host::scratch::Scratch;
+use judge::causes::causes;
+use judge::signature::Signature;
+use judge::triage::known::Known;
+use judge::triage::recurrence::{Presence, Recurrence, needed};
+use judge::triage::statistics::Rate;
+use judge::triage::trial::Wanted;
 use results::scenario::Branch;
 use results::{RunVerdict, Settings, Span, exit_code};
+use search::explain::found_at;
+use search::frontend::{Frontend as _, usage};
+use search::launcher::{Launcher, recurrences, violations};
+use search::replay::Replay;
+use search::run::{RunResult, UsageError};
+use search::variants::{Kind, VariationResults, Variations};
 use serde_json::json;
 
 use super::output::{BOLD, GREEN, RED, YELLOW};
 use super::terminal::{Terminal, listen};
 use super::verdict_text::{self, TEXT_AT, plural, shown};
 use super::{Format, output, runtime};
-use crate::host::scratch::Scratch;
-use crate::judge::causes::causes;
-use crate::judge::signature::Signature;
-use crate::run::{RunResult, UsageError};
-use crate::search::explain::found_at;
-use crate::search::frontend::{Frontend as _, usage};
-use crate::search::launcher::{Launcher, recurrences, violations};
-use crate::search::replay::Replay;
-use crate::search::variants::{Kind, VariationResults, Variations};
-use crate::triage::known::Known;
-use crate::triage::recurrence::{Presence, Recurrence, needed};
-use crate::triage::statistics::Rate;
-use crate::triage::trial::Wanted;
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 const NO_EARLIER_RATE: &str = "the recorded files have changed, so the earlier failure rate cannot be \
@@ -113,7 +113,7 @@ pub fn rate(
         };
         if is_lost && before.is_none_or(|it| it.failed == 0) {
             let has_pack =
-                !trust_embedded && crate::pack::contents_of(replay.recorded.path()).is_some();
+                !trust_embedded && search::pack::contents_of(replay.recorded.path()).is_some();
             output::print_note(if has_pack { PACKED_RATE } else { NO_EARLIER_RATE });
         }
 
@@ -129,7 +129,7 @@ pub fn rate(
     }
 
     let wanted =
-        Wanted { companions: known, ..crate::search::findings::wanted(&checks, &replay.prepared) };
+        Wanted { companions: known, ..search::findings::wanted(&checks, &replay.prepared) };
     let results = VariationResults::new(wanted, Known::default());
     let mut shown = Instant::now();
     let results = variations.measure(0..count, jobs, results, &launcher, |results| {

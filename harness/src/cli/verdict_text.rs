@@ -8,26 +8,26 @@ use std::path::Path;
 use std::time::Duration;
 
 use clap::builder::styling::Style;
+use cluster::host::cpu_meter::CPU_STAT;
+use cluster::host::shell::quoted;
+use cluster::words::successes;
+use judge::causes::{causes, every_cause, findings};
+use judge::finding::Finding;
+use judge::logs;
+use judge::{
+    Disruption, EXCEPTIONS, EXCLUSIONS, KNOWN_BUGS, LEAD_UP, OK_UNDER_FAULTS, SERVER, unchecked_in,
+    unchecked_text,
+};
 use report::meaning::{self, Remedy};
 use results::coverage::{Coverage, Report};
 use results::evidence::{Evidence, Examined};
 use results::{Check, CheckVerdict, Overall, RunDir, RunManifest, RunVerdict};
+use search::run::symptom::{DEBUG_ADVICE, Moment};
 use serde_json::Value as Json;
 
 use super::output::{BOLD, DIM, GREEN, PLAIN, RED, YELLOW};
 use super::text::{Page, plain};
-use crate::host::cpu_meter::CPU_STAT;
-use crate::host::shell::quoted;
-use crate::judge::causes::{causes, every_cause, findings};
-use crate::judge::finding::Finding;
-use crate::judge::logs;
-use crate::judge::{
-    Disruption, EXCEPTIONS, EXCLUSIONS, KNOWN_BUGS, LEAD_UP, OK_UNDER_FAULTS, SERVER, unchecked_in,
-    unchecked_text,
-};
-use crate::run::symptom::{DEBUG_ADVICE, Moment};
-use crate::words::successes;
-pub use crate::words::{plural, shown};
+pub use cluster::words::{plural, shown};
 
 /// The column at which text begins beside labels such as `violation`.
 pub const TEXT_AT: usize = 11;
@@ -139,11 +139,11 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
         cpu_time(page, Duration::from_millis(ms));
     }
 
-    if let Some(pack) = directory.and_then(|it| crate::pack::archive_of(it.as_ref())) {
+    if let Some(pack) = directory.and_then(|it| search::pack::archive_of(it.as_ref())) {
         // The page in the pack is the sender's, and may have any script.
         page.item(0, (BOLD, "next"), TEXT_AT, "Write its report:");
         page.line(format!("{:TEXT_AT$}  whitewater report {}", "", quoted(&pack)));
-        page.paragraph(TEXT_AT, crate::run::page::PACK_ADVICE);
+        page.paragraph(TEXT_AT, search::run::page::PACK_ADVICE);
         page.line(format!("{:TEXT_AT$}  whitewater replay {} --trust-embedded", "", quoted(&pack)));
     } else if let Some(run) = run {
         page.item(0, (BOLD, "run"), TEXT_AT, &plain(&run));
@@ -580,7 +580,7 @@ fn unknown(page: &mut Page, verdict: &RunVerdict, run: Option<&str>) {
         label = "";
 
         let remedy = meaning.map(|meaning| meaning.remedy);
-        let remedy = match crate::judge::is_out_of_budget(checks[0]) {
+        let remedy = match judge::is_out_of_budget(checks[0]) {
             true => Some(Remedy::Budget),
             false => remedy.filter(|it| has_evidence(*it, verdict)),
         };

@@ -7,13 +7,13 @@ mod sensitivity;
 
 use std::path::Path;
 
+use cluster::system::System;
+use cluster::system::test_commands::TestCommands;
 use results::PartialSettings;
+use search::frontend::{Frontend, usage};
+use search::interrupts::Interrupts;
 use tokio::runtime::Handle;
 
-use crate::search::frontend::{Frontend, usage};
-use crate::search::interrupts::Interrupts;
-use crate::system::System;
-use crate::system::test_commands::TestCommands;
 pub use report::{Report, Row, Status};
 
 /// The folder of the runs in the output directory.
@@ -40,7 +40,7 @@ pub fn check(request: &Request, rule: Option<&str>) -> anyhow::Result<Vec<Row>> 
     let has_commands =
         workload.or(default).map_or(system.defaults_to_commands(), TestCommands::is_workload);
     let has_templates =
-        system.api.is_some() && workload.or(default).is_none_or(crate::system::api::is_workload);
+        system.api.is_some() && workload.or(default).is_none_or(cluster::system::api::is_workload);
     // whitewater itself is the client program of commands, so they have no contract to check.
     let has_contract = !has_commands && !system.has_tool() && !has_templates;
     if !has_contract && let Some(rule) = rule {

@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 
 use results::exit_code;
+use search::junit;
 use serde::Serialize;
-
-use crate::search::junit;
 
 /// The outcome of one row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]

@@ -4,18 +4,18 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use cluster::manifest::Manifest;
+use judge::{LIVENESS, LOG_ALARMS, UNEXPECTED_EXIT};
 use results::fault_log::FaultEvidence;
 use results::fault_log::{FaultEvent, read_fault_log};
 use results::verdict::Overall;
 use results::{Check, CheckVerdict, PartialSettings, RunDir, RunVerdict, Settings, Span};
+use search::frontend::usage;
+use search::launcher::Unwatched;
+use search::run::{Hooks, Prepared, RunResult, SetupError};
 use serde_json::json;
 
 use super::{Request, Row, Status};
-use crate::judge::{LIVENESS, LOG_ALARMS, UNEXPECTED_EXIT};
-use crate::manifest::Manifest;
-use crate::run::{Hooks, Prepared, RunResult, SetupError};
-use crate::search::frontend::usage;
-use crate::search::launcher::Unwatched;
 
 /// The time for which the workload runs before the damage, and after it.
 const LOAD: Duration = Duration::from_secs(3);
@@ -62,7 +62,7 @@ const DAMAGES: [Damage; 3] = [
 pub fn check(request: &Request) -> Result<Vec<Row>> {
     let scenario =
         update!(PartialSettings { faults: Some(Vec::new()), ..request.scenario.clone() });
-    let mut base = crate::run::resolve(scenario).map_err(usage)?;
+    let mut base = search::run::resolve(scenario).map_err(usage)?;
     (base.time_limit, base.min_ok) = (Span(LOAD), 1);
     let prepared = match request.frontend.set_up(base.clone()) {
         Ok(prepared) => prepared,
@@ -102,7 +102,11 @@ pub fn check(request: &Request) -> Result<Vec<Row>> {
                 let is_busy = recovery.is_some_and(|it| it.late_probes > 0);
 
                 // The harness did the damage itself, so the data explains nothing.
-                crate::driver::tidy_containers(&dir, &Manifest::read(&dir.manifest())?.nodes, true);
+                engine::driver::tidy_containers(
+                    &dir,
+                    &Manifest::read(&dir.manifest())?.nodes,
+                    true,
+                );
                 (
                     verdict.map_or_else(
                         |why| (Status::NotReached, why),

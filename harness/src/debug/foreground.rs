@@ -10,11 +10,10 @@ use std::process::{Command, ExitCode, ExitStatus};
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
+use cluster::host::guardian::{become_subreaper, descendants_of, kill_tree};
 use nix::libc;
 use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, kill, sigaction};
 use nix::unistd::{Pid, getppid};
-
-use crate::host::guardian::{become_subreaper, descendants_of, kill_tree};
 
 const SUBCOMMAND: &str = "__foreground";
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -10,17 +10,16 @@ pub mod tools;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
+use cluster::host::scratch::Scratch;
+use engine::coordinator::Snapshot;
+use engine::driver::sim::freeze::{Debugger, Frozen};
+use engine::driver::{Watcher, storage};
 use results::RunDir;
+use search::frontend::usage;
+use search::replay::{Difference, Replay, first_difference};
+use search::run::RunResult;
 use tokio::runtime::Runtime;
 use tracer::inspect::Request;
-
-use crate::coordinator::Snapshot;
-use crate::driver::sim::freeze::{Debugger, Frozen};
-use crate::driver::{Watcher, storage};
-use crate::host::scratch::Scratch;
-use crate::run::RunResult;
-use crate::search::frontend::usage;
-use crate::search::replay::{Difference, Replay, first_difference};
 
 /// How a replay ended.
 pub enum Outcome<T> {

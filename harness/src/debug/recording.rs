@@ -1,8 +1,7 @@
 //! Compares a partial replay with the recording.
 
 use results::{RunDir, window};
-
-use crate::search::replay::{Difference, first_difference};
+use search::replay::{Difference, first_difference};
 
 /// The first difference between the recording and a partial replay, whose records are complete up
 /// to `until`.

@@ -11,14 +11,14 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::sync::mpsc::{self, RecvTimeoutError};
 
 use anyhow::Context as _;
+use cluster::host::scratch::Scratch;
+use cluster::host::shell::quoted;
 use nix::sched::{sched_getaffinity, sched_setaffinity};
 use nix::unistd::Pid;
 use results::exit_code;
 use tracer::inspect::{Origin, Stub, StubOptions, THREAD_IDS_PER_NODE, debug_file_of};
 
 use super::{foreground, tools};
-use crate::host::scratch::Scratch;
-use crate::host::shell::quoted;
 
 /// The stub relies on the first two: a watchpoint stays with the node on which it was inserted, and
 /// gdb cannot copy an instruction elsewhere.

@@ -7,13 +7,13 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use cluster::host::guardian::Process;
+use engine::driver::data_dir;
+use engine::driver::sim::freeze::{Frozen, Stopped};
 use protocol::NodeId;
 use results::exit_code;
 
 use super::foreground;
-use crate::driver::data_dir;
-use crate::driver::sim::freeze::{Frozen, Stopped};
-use crate::host::guardian::Process;
 
 const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 const RESUMING: &str =

@@ -3,7 +3,7 @@
 use std::io::{IsTerminal as _, Read as _};
 use std::sync::OnceLock;
 
-use crate::host::environment;
+use cluster::host::environment;
 
 /// An empty directory for temporary files. The command's `/tmp` is private too, but is not empty:
 /// it shows the existing entries of the host's `/tmp`.

@@ -10,6 +10,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use cluster::host::scratch::Scratch;
+use cluster::net::netns;
+use cluster::system::Sites;
+use engine::driver::sim::processor::CpuPin;
+use engine::driver::storage;
+use search::frontend::usage;
 use tracer::inspect::Request;
 use tracer::symbols::Site;
 use tracer::{
@@ -18,12 +24,6 @@ use tracer::{
 
 use self::private_tmp::PrivateTmp;
 use self::stalls::Schedule;
-use crate::driver::sim::processor::CpuPin;
-use crate::driver::storage;
-use crate::host::scratch::Scratch;
-use crate::net::netns;
-use crate::search::frontend::usage;
-use crate::system::Sites;
 
 /// The virtual time between checks for cancellation and deadlock. It is part of the schedule.
 const STEP: Duration = Duration::from_millis(10);

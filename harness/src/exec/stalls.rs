@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
+use cluster::nemesis::follow_up::log_uniform;
+use cluster::nemesis::schedule::Pace;
+use cluster::nemesis::stall::{LENGTH_FACTOR, Stalls, Trap};
 use tracer::SiteWatch;
 use workloads::random::Stream;
-
-use crate::nemesis::follow_up::log_uniform;
-use crate::nemesis::schedule::Pace;
-use crate::nemesis::stall::{LENGTH_FACTOR, Stalls, Trap};
 
 /// A seed's interval between stalls at known sites is within this factor of the longest stall.
 const INTERVAL_SPREAD: u32 = 16;

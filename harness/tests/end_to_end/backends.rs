@@ -10,8 +10,8 @@ use std::sync::Mutex;
 use results::exit_code::{USAGE, VALID};
 use results::fault_log::{FaultEvent, FaultOp, read_fault_log};
 use results::message_log::read_message_log;
+use search::run::Backend;
 use serde_json::Value as Json;
-use whitewater::run::Backend;
 
 use crate::own_networks::allows_with;
 use crate::scene::{Scene, read_json};
@@ -187,7 +187,6 @@ fn system_file(backend: Backend) -> String {
         Backend::ProtocolLockstep => ("lockstep", "lockstep"),
         Backend::TracedLockstep => ("tcp", "lockstep"),
         Backend::TracedStdio => ("stdio", "lockstep"),
-        _ => panic!("no system file for {backend:?}"),
     };
     format!(
         "name = 'probe'\ncommand = [{python:?}, '-S', {probe:?}, '{{mode}}', '{{config}}', '{{version}}']\n\

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use judge::{CheckerChoice, HistoryRules, Options};
 use results::exit_code::{UNKNOWN, VALID, VIOLATION};
 use results::history::HistorySource;
 use results::{Check, Overall};
 use serde_json::{Value as Json, json};
-use whitewater::judge::{self, CheckerChoice, HistoryRules, Options};
 use workloads::random::Stream;
 
 use crate::scene::Scene;

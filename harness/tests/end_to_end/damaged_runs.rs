@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use judge::Options;
 use results::exit_code::{UNKNOWN, VALID, VIOLATION};
 use results::{Check, Overall, RunDir};
-use whitewater::judge::{self, Options};
 use workloads::random::Stream;
 
 use crate::scene::{Scene, check, read_json};

@@ -2,10 +2,10 @@
 
 use std::process::Command;
 
+use cluster::host::guardian::Process;
 use nix::sys::signal::{Signal, kill};
 use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
 use serde_json::Value as Json;
-use whitewater::host::guardian::Process;
 
 use crate::own_networks::{allows_with, raft};
 use crate::scene::{Running, Scene};

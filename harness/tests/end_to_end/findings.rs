@@ -1,10 +1,10 @@
 //! No finding hides another, and the earliest leads.
 
+use judge::finding::{Examined, Findings};
+use judge::{CheckerChoice, HistoryRules, Options, history_file};
 use results::exit_code::{VALID, VIOLATION};
 use results::history::HistorySource;
 use serde_json::{Value as Json, json};
-use whitewater::judge::finding::{Examined, Findings};
-use whitewater::judge::{CheckerChoice, HistoryRules, Options, history_file};
 use workloads::random::Stream;
 
 use crate::fixes::{TEST, build, server, shell};

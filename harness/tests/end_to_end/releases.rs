@@ -1,7 +1,7 @@
 //! A release names itself, and its schedule changes only with its version.
 
+use cluster::host::release::{SCHEDULE, VERSION};
 use results::exit_code::VALID;
-use whitewater::host::release::{SCHEDULE, VERSION};
 
 use crate::scene::{Scene, read_json};
 

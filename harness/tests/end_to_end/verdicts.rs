@@ -1,9 +1,9 @@
 //! The verdict and the message for each behaviour of `misbehaving-node`.
 
+use cluster::host::guardian::SUBCOMMAND;
 use nix::sys::signal::{Signal, kill};
 use results::exit_code::{HARNESS_FAILURE, UNKNOWN, USAGE, VALID, VIOLATION};
 use serde_json::Value as Json;
-use whitewater::host::guardian::SUBCOMMAND;
 
 use crate::scene::{Running, Scene, check, read_json};
 use crate::support::wait_until;

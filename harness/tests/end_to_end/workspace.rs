@@ -8,61 +8,39 @@ use regex_lite::Regex;
 use serde_json::Value as Json;
 
 /// Each crate, and the crates that it may depend on; docs/internals/architecture.md says why.
-const DEPENDENCIES: &[(&str, &[&str])] = &[
-    ("whitewater-protocol", &[]),
-    ("whitewater-raft", &["whitewater-protocol"]),
-    ("whitewater-checker", &["whitewater-protocol"]),
-    ("whitewater-workloads", &["whitewater-protocol", "whitewater-checker"]),
-    ("whitewater-results", &["whitewater-protocol", "whitewater-checker"]),
-    ("whitewater-report", &["whitewater-protocol", "whitewater-checker", "whitewater-results"]),
-    ("whitewater-tracer", &[]),
+const DEPENDENCIES: &[(&str, &str)] = &[
+    ("protocol", ""),
+    ("raft", "protocol"),
+    ("checker", "protocol"),
+    ("workloads", "protocol checker"),
+    ("results", "protocol checker"),
+    ("report", "protocol checker results"),
+    ("tracer", ""),
+    ("cluster", "protocol checker workloads results report tracer"),
+    ("engine", "protocol checker workloads results tracer cluster"),
+    ("judge", "protocol checker workloads results report tracer cluster"),
+    ("search", "protocol checker workloads results report tracer cluster engine judge"),
     (
         "whitewater",
-        &[
-            "whitewater-protocol",
-            "whitewater-checker",
-            "whitewater-workloads",
-            "whitewater-results",
-            "whitewater-report",
-            "whitewater-tracer",
-            "whitewater-raft",
-        ],
+        "protocol checker workloads results report tracer cluster engine judge search raft",
     ),
 ];
 
 /// Further dependencies of tests: the reference node's tests use the checker.
-const DEV_DEPENDENCIES: &[(&str, &str)] = &[("whitewater-raft", "whitewater-checker")];
+const DEV_DEPENDENCIES: &[(&str, &str)] = &[("raft", "checker")];
 
 /// The crate of the reference node, and the only file of the harness that may name it. The name is
 /// split so that this file does not contain it.
 const REFERENCE_NODE: (&str, &str) = (concat!("whitewater", "_raft"), "harness/src/main.rs");
 
-/// The folders of `harness/src`, lowest first. A folder may import only those before it.
-const LAYERS: &[&str] = &[
-    "update",
-    "time",
-    "words",
-    "difference",
-    "manifest",
-    "host",
-    "net",
-    "system",
-    "secrets",
-    "programs",
-    "observe",
-    "nemesis",
-    "coordinator",
-    "driver",
-    "judge",
-    "triage",
-    "run",
-    "pack",
-    "search",
-    "browse",
-    "debug",
-    "exec",
-    "conform",
-    "cli",
+/// The folders within each crate of the harness, lowest first. A folder may not import a later one.
+/// `*` stands for the others.
+const LAYERS: &[(&str, &str)] = &[
+    ("harness/cluster/src", "* manifest host net system secrets programs observe nemesis"),
+    ("harness/engine/src", "coordinator driver *"),
+    ("harness/judge/src", "* triage"),
+    ("harness/search/src", "run pack *"),
+    ("harness/src", "browse debug exec conform cli *"),
 ];
 
 /// Longest source file, in non-blank lines.
@@ -98,21 +76,25 @@ fn packages() -> Vec<Json> {
     metadata["packages"].as_array().expect("packages").clone()
 }
 
+fn short_name(package: &Json) -> &str {
+    package["name"].as_str().unwrap().trim_start_matches("whitewater-")
+}
+
 #[test]
 fn crates_have_only_the_allowed_dependencies() {
     let packages = packages();
-    let allowed: BTreeMap<&str, &[&str]> = DEPENDENCIES.iter().copied().collect();
-    let names: BTreeSet<&str> = packages.iter().filter_map(|p| p["name"].as_str()).collect();
+    let allowed: BTreeMap<&str, &str> = DEPENDENCIES.iter().copied().collect();
+    let names: BTreeSet<&str> = packages.iter().map(short_name).collect();
     let known: BTreeSet<&str> = allowed.keys().copied().collect();
     assert_eq!(names, known, "DEPENDENCIES must list exactly the crates of the workspace");
     for package in &packages {
-        let name = package["name"].as_str().unwrap();
+        let name = short_name(package);
         for dependency in package["dependencies"].as_array().expect("dependencies") {
-            let used = dependency["name"].as_str().unwrap();
+            let used = short_name(dependency);
             let is_tested_by =
                 dependency["kind"] == "dev" && DEV_DEPENDENCIES.contains(&(name, used));
             if names.contains(used) && !is_tested_by {
-                assert!(allowed[name].contains(&used), "{name} may not use {used}");
+                assert!(allowed[name].split(' ').any(|it| it == used), "{name} may not use {used}");
             }
         }
         assert_eq!(package["license"], "MIT OR Apache-2.0", "{name}");
@@ -207,14 +189,10 @@ fn imports() -> BTreeMap<PathBuf, BTreeSet<PathBuf>> {
 #[test]
 fn the_folders_of_the_harness_form_layers() {
     let layer = |module: &Path| {
-        let folder =
-            module.strip_prefix("harness/src").ok()?.iter().next().filter(|it| *it != "main")?;
-        Some(
-            LAYERS
-                .iter()
-                .position(|it| *it == folder)
-                .unwrap_or_else(|| panic!("LAYERS lacks {folder:?}")),
-        )
+        let (root, layers) = LAYERS.iter().find(|(root, _)| module.starts_with(root))?;
+        let folder = module.strip_prefix(root).unwrap().iter().next()?;
+        let position = |name: &str| layers.split(' ').position(|it| it == name);
+        position(folder.to_str()?).or(position("*"))
     };
     let mut upward = Vec::new();
     for (module, used) in imports().into_iter().filter(|(module, _)| layer(module).is_some()) {

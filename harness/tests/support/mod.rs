@@ -5,7 +5,7 @@ use std::process::Command;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use whitewater::host::guardian::{Process, process_table};
+use cluster::host::guardian::{Process, process_table};
 
 /// The timeout of every wait. It is generous, because it only matters when a test fails.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(600);

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use cluster::host::guardian::{NODE_VARIABLE, Process, process_table};
 use results::exit_code::{HARNESS_FAILURE, UNKNOWN, VALID, VIOLATION};
 use serde_json::Value as Json;
-use whitewater::host::guardian::{NODE_VARIABLE, Process, process_table};
 
 use crate::support::{MARK, example, marked, wait_until, whitewater};
 

@@ -1,7 +1,7 @@
 #![no_main]
 #![allow(dead_code, unused_imports)]
 
-#[path = "../../../harness/src/observe/library/mod.rs"]
+#[path = "../../../harness/cluster/src/observe/library/mod.rs"]
 mod library;
 
 mod system {

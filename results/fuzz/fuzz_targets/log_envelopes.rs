@@ -1,9 +1,9 @@
 #![no_main]
 #![allow(dead_code)]
 
-#[path = "../../../harness/src/judge/logs/envelopes.rs"]
+#[path = "../../../harness/judge/src/logs/envelopes.rs"]
 mod envelopes;
-#[path = "../../../harness/src/judge/logs/sections.rs"]
+#[path = "../../../harness/judge/src/logs/sections.rs"]
 mod sections;
 
 libfuzzer_sys::fuzz_target!(|text: &str| {

@@ -1,7 +1,7 @@
 #![no_main]
 #![allow(dead_code)]
 
-#[path = "../../../harness/src/programs/runner/sql/output.rs"]
+#[path = "../../../harness/cluster/src/programs/runner/sql/output.rs"]
 mod output;
 
 /// Stands in for the harness, so that any text can reach the parser of errors.

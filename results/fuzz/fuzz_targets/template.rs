@@ -3,7 +3,7 @@
 extern crate whitewater_results as results;
 
 // The harness has no public interface, so the parser is compiled here.
-#[path = "../../../harness/src/system/api/template.rs"]
+#[path = "../../../harness/cluster/src/system/api/template.rs"]
 #[expect(dead_code, reason = "only the parser is fuzzed")]
 mod template;
 

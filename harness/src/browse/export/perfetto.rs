@@ -8,11 +8,10 @@ use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Write};
 
+use cluster::manifest::Manifest;
 use results::message_log::{Fate, MessageRecord};
 use results::{FaultOp, RunDir, RunVerdict, compressed, trace_file};
 use serde_json::{Value as Json, json};
-
-use crate::manifest::Manifest;
 
 /// The nominal length of a message's slice, in microseconds. Slices of one row must not overlap.
 const MESSAGE_US: f64 = 0.001;

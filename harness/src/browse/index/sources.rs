@@ -5,15 +5,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
+use cluster::secrets::seen;
 use results::manifest::RunSummary;
 use results::{RunId, RunVerdict, Settings};
 use rustc_hash::FxHashSet;
-
-use crate::run::RunResult;
-use crate::search::soak::log::{self, Line, Record};
-use crate::search::soak::observe::{self, Place, Thresholds};
-use crate::search::soak::plan::Plan;
-use crate::secrets::seen;
+use search::run::RunResult;
+use search::soak::log::{self, Line, Record};
+use search::soak::observe::{self, Place, Thresholds};
+use search::soak::plan::Plan;
 
 /// The depth limit below a symlink, which may point anywhere.
 const SYMLINK_DEPTH_MAX: usize = 4;

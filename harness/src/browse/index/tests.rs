@@ -2,11 +2,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use results::{Overall, Settings};
+use search::soak::log::{Line, Record, RunLog};
+use search::soak::testing::record;
 use serde_json::json;
 
 use super::*;
-use crate::search::soak::log::tests::record;
-use crate::search::soak::log::{Line, Record, RunLog};
 
 /// The directory of the soak's first run.
 const KEPT: &str = "failures/linearizable/first";

@@ -4,18 +4,18 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
+use cluster::manifest::Manifest;
+use cluster::secrets::{Secrets, seen};
 use hyper::StatusCode;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use report::folder::{self, Field, Heading, List, Run, message};
 use results::code_coverage::{self, CodeCoverage};
 use results::manifest::RunOutcome;
 use results::{Check, CheckVerdict, RunDir, RunVerdict};
+use search::run::page;
 
 use super::table::{Condition, Table};
 use super::{Page, Server};
-use crate::manifest::Manifest;
-use crate::run::page;
-use crate::secrets::{Secrets, seen};
 
 /// Runs per page.
 const PAGE_SIZE: usize = 100;
@@ -179,7 +179,7 @@ impl Server {
             serde_json::from_slice(&std::fs::read(file).ok()?).ok()?;
 
         // The summaries of earlier versions may hold secrets.
-        let plan = crate::search::soak::plan::Plan::read(&self.folder.join(soak).join("plan.json"));
+        let plan = search::soak::plan::Plan::read(&self.folder.join(soak).join("plan.json"));
         plan.iter().flat_map(|it| &it.cells).for_each(|it| seen::add(&it.scenario, None, None));
 
         let rows = summary.get_mut("table").and_then(|it| it.as_array_mut()).into_iter().flatten();

@@ -3,6 +3,8 @@
 use std::sync::{Mutex, PoisonError};
 
 use results::exit_code;
+use search::frontend::usage;
+use search::replay::Replay;
 use serde_json::{Value as Json, json};
 use tracer::inspect::{Origin, Request, Stub};
 
@@ -11,8 +13,6 @@ use crate::cli::{output, runtime};
 use crate::debug::recording::divergence;
 use crate::debug::session::{self, Attachment, Scope};
 use crate::debug::{Outcome, freeze};
-use crate::search::frontend::usage;
-use crate::search::replay::Replay;
 
 /// Where a session begins and ends.
 pub struct Window {

@@ -9,8 +9,13 @@ use std::sync::{Arc, mpsc};
 
 use anyhow::Context as _;
 use clap::Args;
+use engine::driver::sim::freeze::Frozen;
 use protocol::NodeId;
 use results::{Span, exit_code};
+use search::frontend::usage;
+use search::replay::{Difference, Replay};
+use search::run::UsageError;
+use search::run::symptom::Moment;
 use serde_json::{Value as Json, json};
 use tracer::inspect::{Line, Request, Sink};
 
@@ -19,11 +24,6 @@ use super::terminal::Terminal;
 use super::{Format, help, output, runtime};
 use crate::debug::recording::divergence;
 use crate::debug::{Outcome, foreground, freeze, tools};
-use crate::driver::sim::freeze::Frozen;
-use crate::run::UsageError;
-use crate::run::symptom::Moment;
-use crate::search::frontend::usage;
-use crate::search::replay::{Difference, Replay};
 
 /// Flags of `debug`.
 #[derive(Args)]
@@ -299,7 +299,7 @@ fn has_gdb() -> bool {
 
 fn node_index(
     arguments: &Arguments,
-    manifest: &crate::manifest::Manifest,
+    manifest: &cluster::manifest::Manifest,
     finding: Option<&Moment>,
 ) -> Result<usize, UsageError> {
     let nodes = &manifest.nodes;

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use results::exit_code;
+use search::run::symptom::EXIT_DELAY_NS;
 use tracer::Exit;
 use tracer::inspect::{Request, Stub};
 
@@ -17,7 +18,6 @@ use crate::cli::output;
 use crate::debug::foreground;
 use crate::debug::session::{self, Scope};
 use crate::exec::{End, Execution, HOSTNAME, Setup, Sink, Stop};
-use crate::run::symptom::EXIT_DELAY_NS;
 
 /// The stop point given by the flags, or else the end of the seed's earlier run.
 fn moment(arguments: &Arguments, ran: Option<&Ran>) -> Stop {

@@ -12,14 +12,14 @@ mod series;
 use std::time::Duration;
 
 use clap::Args;
+use cluster::host::doctor;
+use cluster::host::shell::quoted;
 use results::scenario::Seeds;
 use results::{Date, Span};
+use search::frontend::usage;
 
 use super::run::Until;
 use super::{debug, help};
-use crate::host::doctor;
-use crate::host::shell::quoted;
-use crate::search::frontend::usage;
 
 const TIME_LIMIT: Span = Span(Duration::from_secs(600));
 const WALL_LIMIT: Span = Span(Duration::from_secs(30 * 60));

@@ -5,6 +5,8 @@ use std::io::Write as _;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use cluster::host::guardian::ExitStatus;
+use judge::logs::{Collector, Excuses};
 use results::{Overall, RunVerdict, exit_code};
 use tracer::{Exit, Journal};
 
@@ -12,8 +14,6 @@ use crate::cli::output;
 use crate::cli::text::plain;
 use crate::cli::verdict_text::{self, plural};
 use crate::exec::{End, Execution, Setup, Sink, Stall};
-use crate::host::guardian::ExitStatus;
-use crate::judge::logs::{Collector, Excuses};
 
 /// The exit code of timeout(1).
 const HUNG: u8 = 124;

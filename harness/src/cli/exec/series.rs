@@ -4,16 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Once;
 
+use cluster::host::machine;
 use results::{Overall, exit_code};
+use search::executor::{self, Strategy};
+use search::interrupts::Interrupts;
 
 use super::seed::{self, Outcome, Ran};
 use super::{Arguments, gdb};
+use crate::cli::known::KnownExcuses;
 use crate::cli::terminal::Terminal;
 use crate::cli::{failed, output, runtime};
 use crate::exec::{Setup, inputs};
-use crate::host::machine;
-use crate::search::executor::{self, Strategy};
-use crate::search::interrupts::Interrupts;
 
 /// How many seeds per job may start while an earlier seed still runs. Their output is buffered in
 /// memory.
@@ -50,7 +51,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
             static FIRST: Once = Once::new();
             FIRST.call_once(|| output::print_note(text));
         },
-        begins_ns: arguments.date.map_or(tracer::EPOCH_NS, crate::run::begins_ns),
+        begins_ns: arguments.date.map_or(tracer::EPOCH_NS, search::run::begins_ns),
         keeps_journal: arguments.repeat > 1,
     };
 
@@ -73,7 +74,16 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let is_live = !arguments.quiet && (count == 1 || arguments.jobs == 1);
     executor::execute(&mut series, arguments.jobs as usize, |seed| {
         let is_cancelled = || !is_wanted(interrupts, seed);
-        (seed, seed::run(&setup, &known, (seed, arguments.repeat), is_live, &is_cancelled))
+        (
+            seed,
+            seed::run(
+                &setup,
+                &KnownExcuses(&known),
+                (seed, arguments.repeat),
+                is_live,
+                &is_cancelled,
+            ),
+        )
     });
 
     let Series { passed, failed, chosen, error, .. } = series;

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use cluster::manifest::Manifest;
 use protocol::NodeId;
 use regex_lite::Regex;
 use results::checkpoints::Lengths;
@@ -17,14 +18,13 @@ use results::timeline::Subject;
 use results::timeline::merged::{self, Entry, Filter, Kind};
 use results::trace_file::shown_group;
 use results::{CheckVerdict, RunDir, RunVerdict, Span, exit_code};
+use search::frontend::usage;
+use search::replay::Replay;
+use search::run::page::verdict_of;
 
 use super::terminal::Terminal;
 use super::{Format, output, text};
 use crate::debug::statement::Statement;
-use crate::manifest::Manifest;
-use crate::run::page::verdict_of;
-use crate::search::frontend::usage;
-use crate::search::replay::Replay;
 
 /// Output is written in chunks of about this size.
 const CHUNK_BYTES: usize = 32 << 10;
@@ -102,8 +102,8 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let open = || Replay::open(&arguments.run, None, &overrides, &Terminal);
     let replay = (!arguments.print.is_empty()).then(open).transpose()?;
     let run =
-        RunDir::open(&crate::pack::records_at(&arguments.run).map_err(usage)?).map_err(usage)?;
-    crate::secrets::seen::add_run(&run);
+        RunDir::open(&search::pack::records_at(&arguments.run).map_err(usage)?).map_err(usage)?;
+    cluster::secrets::seen::add_run(&run);
 
     let manifest = Manifest::read(&run.manifest()).map_err(usage)?;
     let nodes = nodes(arguments, &manifest).map_err(usage)?;

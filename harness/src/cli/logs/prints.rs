@@ -1,6 +1,8 @@
 //! `whitewater logs --print`.
 
 use results::timeline::merged::{Entry, Filter, Kind};
+use search::frontend::usage;
+use search::replay::Replay;
 use tracer::inspect::Request;
 
 use crate::cli::debug::gdb::{self, Window};
@@ -8,8 +10,6 @@ use crate::cli::{debug, output};
 use crate::debug::prints::{self, Hit};
 use crate::debug::statement::Statement;
 use crate::debug::{foreground, tools};
-use crate::search::frontend::usage;
-use crate::search::replay::Replay;
 
 pub struct Lines {
     pub entries: Vec<Entry>,

@@ -2,20 +2,20 @@
 
 use std::collections::BTreeSet;
 
+use cluster::host::shell::quoted;
+use cluster::host::{cpu_meter, machine};
+use judge::signature::Signature;
 use results::exit_code;
 use results::scenario::Mark;
+use search::issue;
+use search::known_file::Suggestion;
+use search::shrink::outcome::{Confirmation, Shrunk, size};
 use serde_json::json;
 
 use super::super::output::{BOLD, DIM, RED};
 use super::super::text::Page;
 use super::super::verdict_text::{TEXT_AT, plural, shown, typed};
 use super::super::{Format, output};
-use crate::host::shell::quoted;
-use crate::host::{cpu_meter, machine};
-use crate::judge::signature::Signature;
-use crate::search::issue;
-use crate::search::known_file::Suggestion;
-use crate::search::shrink::outcome::{Confirmation, Shrunk, size};
 
 /// The column at which the text of a timeline step begins.
 const STEP_AT: usize = 14;
@@ -110,12 +110,7 @@ fn describe(page: &mut Page, shrunk: &Shrunk, size: &str, how_often: &str) {
     shrunk.needs().iter().for_each(|it| page.item(0, (BOLD, "needs"), TEXT_AT, it));
     page.item(0, (BOLD, "size"), TEXT_AT, &format!("{size}; it {how_often}"));
     if shrunk.is_smaller() {
-        page.item(
-            0,
-            (BOLD, "before"),
-            TEXT_AT,
-            &crate::search::shrink::outcome::size(&shrunk.original),
-        );
+        page.item(0, (BOLD, "before"), TEXT_AT, &search::shrink::outcome::size(&shrunk.original));
     }
     if let Some(text) = shrunk.seed_dependence() {
         page.item(0, (BOLD, "seed"), TEXT_AT, &text);

@@ -4,15 +4,14 @@ use std::io::IsTerminal;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use cluster::words::plural;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use results::Span;
+use search::shrink::Progress;
+use search::shrink::job::Stopwatch;
 
 use super::super::output;
 use super::super::text::{self, shortened};
-
-use crate::search::shrink::Progress;
-use crate::search::shrink::job::Stopwatch;
-use crate::words::plural;
 
 /// The interval between progress lines without a terminal.
 const LINE_EVERY: Duration = Duration::from_secs(5);
@@ -84,8 +83,9 @@ fn describe(progress: &Progress, elapsed: Duration, budget: Duration) -> String 
 
 #[cfg(test)]
 mod tests {
+    use judge::triage::statistics::Rate;
+
     use super::*;
-    use crate::triage::statistics::Rate;
 
     #[test]
     fn a_line_shows_the_pass_the_size_and_the_budget() {

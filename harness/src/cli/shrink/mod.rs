@@ -11,21 +11,21 @@ use std::time::Instant;
 
 use anyhow::Context as _;
 use clap::Args;
+use cluster::host::scratch::Scratch;
+use cluster::words::shown;
+use judge::signature::Signature;
 use results::scenario::{Mark, Seeds};
 use results::{Settings, Span};
+use search::frontend::{Frontend as _, usage};
+use search::launcher::Launcher;
+use search::replay::{extracted, filled_in, locate, restore_host};
+use search::shrink::job::{Job, RecordedRun, Stopwatch, target};
+use search::shrink::minimize;
+use search::shrink::outcome::Unsaved;
 
 use super::scenario_flags::OverrideFlags;
 use super::terminal::{Terminal, listen};
 use super::{Format, help, output, runtime};
-use crate::host::scratch::Scratch;
-use crate::judge::signature::Signature;
-use crate::search::frontend::{Frontend as _, usage};
-use crate::search::launcher::Launcher;
-use crate::search::replay::{extracted, filled_in, locate, restore_host};
-use crate::search::shrink::job::{Job, RecordedRun, Stopwatch, target};
-use crate::search::shrink::minimize;
-use crate::search::shrink::outcome::Unsaved;
-use crate::words::shown;
 
 /// Flags of `shrink`.
 #[derive(Args)]
@@ -81,7 +81,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let (system, overrides) = (arguments.system.as_deref(), arguments.overrides.get());
     let extracted = extracted(&path, &overrides)?;
     // The target's signature must be masked like those of the trials.
-    results::RunDir::open(&extracted).iter().for_each(crate::secrets::seen::add_run);
+    results::RunDir::open(&extracted).iter().for_each(cluster::secrets::seen::add_run);
     let mut target = target(&extracted).map_err(usage)?;
     if let Some(RecordedRun { run, manifest, .. }) = &mut target.run {
         manifest.scenario = locate(run, manifest, system, &overrides, &Terminal)?;

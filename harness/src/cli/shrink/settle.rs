@@ -4,18 +4,18 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use judge::triage::attribution::Attribution;
+use judge::triage::pair::Symptom;
 use results::{Settings, exit_code};
+use search::change::base::Base;
+use search::change::inquiry::{Conclusion, Inquiry, Visit};
+use search::change::pairs::{Builds, Compared};
+use search::change::report::Report;
+use search::launcher::Launcher;
+use search::shrink::job::{Job, NotReproduced};
 
 use super::super::verdict_text::TEXT_AT;
 use super::super::{Format, change_text, output};
-use crate::search::change::base::Base;
-use crate::search::change::inquiry::{Conclusion, Inquiry, Visit};
-use crate::search::change::pairs::{Builds, Compared};
-use crate::search::change::report::Report;
-use crate::search::launcher::Launcher;
-use crate::search::shrink::job::{Job, NotReproduced};
-use crate::triage::attribution::Attribution;
-use crate::triage::pair::Symptom;
 
 /// Settles the target's suspicions, up to the first that is not in the base, and returns that one.
 pub fn settle(job: &Job<'_>, base: &str) -> anyhow::Result<Conclusion> {

@@ -4,26 +4,26 @@ use std::io::IsTerminal as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use cluster::host::shell::quoted;
+use cluster::words::successes;
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use results::Span;
+use search::run::symptom::DEBUG_ADVICE;
+use search::soak::acceptance::{Disuse, KnownSummary};
+use search::soak::junit::{errors, is_flaky};
+use search::soak::markdown::{
+    ACCEPT_ADVICE, accept_command, faults, frequency, headline, other_needs, shrink_command, size,
+    unchecked, versions, warnings,
+};
+use search::soak::plan::Plan;
+use search::soak::repeat::debug_command;
+use search::soak::summary::{Example, GroupSummary, Summary};
+use search::soak::tally::Tally;
 
 use super::super::output::{self, BOLD, GREEN, RED, YELLOW};
 use super::super::text::{self, Page, plain, shortened};
 use super::super::verdict_text::{TEXT_AT, disruption, exercised, plural, shown};
 use super::super::{Format, change_text};
-use crate::host::shell::quoted;
-use crate::run::symptom::DEBUG_ADVICE;
-use crate::search::soak::acceptance::{Disuse, KnownSummary};
-use crate::search::soak::junit::{errors, is_flaky};
-use crate::search::soak::markdown::{
-    ACCEPT_ADVICE, accept_command, faults, frequency, headline, other_needs, shrink_command, size,
-    unchecked, versions, warnings,
-};
-use crate::search::soak::plan::Plan;
-use crate::search::soak::repeat::debug_command;
-use crate::search::soak::summary::{Example, GroupSummary, Summary};
-use crate::search::soak::tally::Tally;
-use crate::words::successes;
 
 /// The interval between progress lines if stderr is not a terminal.
 const LINE_EVERY: Duration = Duration::from_secs(30);
@@ -143,7 +143,7 @@ pub fn print(summary: &Summary, folder: &Path, format: Format) {
     }
     annotate(summary, folder);
 
-    if let Some(names) = crate::secrets::seen::all().names() {
+    if let Some(names) = cluster::secrets::seen::all().names() {
         output::print_note(&format!(
             "the reports omit the values of {names}. The soak's scenarios, JSON files and kept \
              runs hold them for replays: review those before you upload the directory"
@@ -391,8 +391,9 @@ fn annotation(group: &GroupSummary) -> String {
 
 #[cfg(test)]
 mod tests {
+    use search::soak::testing::{summary, summary_of};
+
     use super::*;
-    use crate::search::soak::summary::tests::{summary, summary_of};
 
     #[test]
     fn an_annotation_is_one_line_whatever_its_text_says() {

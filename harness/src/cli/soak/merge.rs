@@ -3,18 +3,18 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use cluster::host::machine;
+use engine::driver::storage;
 use results::exit_code;
+use search::frontend::usage;
+use search::soak::guides::Guides;
+use search::soak::merge::{Merged, find, merge};
+use search::soak::reports::{Reported, located, write_reports, write_scenarios};
+use search::soak::summary::{Problem, State, Summary};
 
 use super::super::{Format, help, output};
 use super::{CriteriaFlags, display};
 use crate::cli::terminal::Terminal;
-use crate::driver::storage;
-use crate::host::machine;
-use crate::search::frontend::usage;
-use crate::search::soak::guides::Guides;
-use crate::search::soak::merge::{Merged, find, merge};
-use crate::search::soak::reports::{Reported, located, write_reports, write_scenarios};
-use crate::search::soak::summary::{Problem, State, Summary};
 
 /// Flags of `soak merge`.
 #[derive(Args)]

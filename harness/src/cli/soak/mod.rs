@@ -7,25 +7,25 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use cluster::host::machine;
+use engine::driver::storage;
+use judge::triage::known::Known;
 use results::scenario::Mode;
 use results::{PartialSettings, Span, units};
+use search::frontend::usage;
+use search::guide::{self, Search};
+use search::run::{Prepared, resolve, resolve_for_search};
+use search::soak::criteria::Criteria;
+use search::soak::lifecycle::{Soak, alarms, bases, known_bugs, own_checks, systems};
+use search::soak::observe::Thresholds;
+use search::soak::plan::{self, PLAN_FORMAT, Plan, Shard, Variation};
+use search::soak::reports;
+use search::soak::store::Store;
+use search::soak::summary::{State, Summary};
 
 use super::scenario_flags::ScenarioFlags;
 use super::terminal::Terminal;
 use super::{Format, help, output, runtime};
-use crate::driver::storage;
-use crate::host::machine;
-use crate::run::{Prepared, resolve, resolve_for_search};
-use crate::search::frontend::usage;
-use crate::search::guide::{self, Search};
-use crate::search::soak::criteria::Criteria;
-use crate::search::soak::lifecycle::{Soak, alarms, bases, known_bugs, own_checks, systems};
-use crate::search::soak::observe::Thresholds;
-use crate::search::soak::plan::{self, PLAN_FORMAT, Plan, Shard, Variation};
-use crate::search::soak::reports;
-use crate::search::soak::store::Store;
-use crate::search::soak::summary::{State, Summary};
-use crate::triage::known::Known;
 
 /// Where soaks are recorded by default, relative to the working directory.
 const DEFAULT_OUT: &str = "results/soaks";
@@ -115,7 +115,7 @@ pub struct Arguments {
         help_heading = "Output"
     )]
     #[arg(hide_short_help = true)]
-    pack: crate::pack::Scope,
+    pack: search::pack::Scope,
     /// Start a new soak instead of resuming an interrupted one, and ignore the earlier soaks in --out.
     #[arg(long, help_heading = "Output", hide_short_help = true)]
     fresh: bool,
@@ -148,7 +148,7 @@ struct CriteriaFlags {
 
 impl CriteriaFlags {
     fn known(&self) -> Result<Known, String> {
-        let known = crate::search::known_file::read(self.known.as_deref())?;
+        let known = search::known_file::read(self.known.as_deref())?;
         Ok(Known { ignores_bugs: self.no_known_bugs, ..known })
     }
 
@@ -223,7 +223,7 @@ fn prepare(arguments: &Arguments, known: Known) -> Result<Soak, String> {
     let first_seed = arguments.seed.or(file.seed);
     let mut scenario = update!(PartialSettings {
         seed: None,
-        ..crate::run::overlaid(file, arguments.flags.scenario())
+        ..search::run::overlaid(file, arguments.flags.scenario())
     });
     if arguments.base.is_some() {
         scenario.mode.get_or_insert(Mode::Lockstep);

@@ -20,14 +20,14 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 
 use anyhow::Result;
+use cluster::system::System;
 use results::PartialSettings;
 use results::scenario::Mode;
+use search::executor;
+use search::frontend::usage;
+use search::run::SetupError;
 
 use super::{Request, Row};
-use crate::run::SetupError;
-use crate::search::executor;
-use crate::search::frontend::usage;
-use crate::system::System;
 use findings::Findings;
 use rules::{RULES, Rule};
 use subject::Subject;
@@ -83,7 +83,7 @@ pub fn check(request: &Request, only: Option<&str>) -> Result<Vec<Row>> {
         faults: Some(Vec::new()),
         ..request.scenario.clone()
     });
-    let prepared = match request.frontend.set_up(crate::run::resolve(scenario).map_err(usage)?) {
+    let prepared = match request.frontend.set_up(search::run::resolve(scenario).map_err(usage)?) {
         Ok(prepared) => prepared,
         Err(SetupError::Describe(why)) => {
             let mut found = Findings::default();

@@ -8,12 +8,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use anyhow::Result;
+use cluster::net::Rewrite;
 use protocol::any::{AnyReply, AnyRequest};
 use protocol::lockstep::quoted;
 use protocol::{NodeId, error_code};
 use results::manifest::RunOutcome;
 use results::scenario::Mode;
 use results::{Settings, Span};
+use search::run::Hooks;
 use serde_json::{Value as Json, json};
 use tokio::sync::mpsc;
 use workloads::generator::{Generator, Generators, ModelRef};
@@ -25,8 +27,6 @@ use super::runs;
 use super::subject::patience;
 use super::{Findings, Rule, Subject, records, traces};
 use crate::conform::Status;
-use crate::net::Rewrite;
-use crate::run::Hooks;
 
 /// Requests per second.
 const RATE: f64 = 30.0;

@@ -1,13 +1,13 @@
 //! The records of a finished run, as the experiments read them.
 
 use anyhow::{Result, bail};
+use cluster::manifest::Manifest;
+use engine::driver::storage;
 use results::manifest::RunOutcome;
 use results::{Check, CheckVerdict, RunDir};
+use search::run::{Finished, RunResult};
 
 use super::Findings;
-use crate::driver::storage;
-use crate::manifest::Manifest;
-use crate::run::{Finished, RunResult};
 
 /// A finished run.
 pub struct Run {

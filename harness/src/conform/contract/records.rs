@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use anyhow::Result;
+use cluster::host::crash_log;
+use cluster::manifest::BreachKind;
 use results::CheckVerdict::{Unknown, Valid, Violation};
 use results::FaultEvent;
 use results::manifest::{RunOutcome, UnexpectedExit};
@@ -12,8 +14,6 @@ use results::status_log::read_status_log;
 use super::recorded::Run;
 use super::{Findings, Rule, Subject};
 use crate::conform::Status;
-use crate::host::crash_log;
-use crate::manifest::BreachKind;
 
 fn rule_of(kind: BreachKind) -> Rule {
     match kind {

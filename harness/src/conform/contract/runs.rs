@@ -3,9 +3,12 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use judge::ELECTIONS_MIN;
 use results::scenario::Mode;
 use results::script::ScriptedFault;
 use results::{Check, CheckVerdict, Settings, Span};
+use search::launcher::Unwatched;
+use search::run::{Backend, Hooks};
 use serde_json::{Value as Json, json};
 use tokio::sync::mpsc;
 
@@ -14,9 +17,6 @@ use super::recorded::Run;
 use super::subject::patience;
 use super::{Findings, Rule, Subject, history, records, traces};
 use crate::conform::FOLDER;
-use crate::judge::ELECTIONS_MIN;
-use crate::run::{Backend, Hooks};
-use crate::search::launcher::Unwatched;
 
 /// Bounds of the fault script's time unit. Within these bounds, the unit is the election timeout.
 const UNIT_MIN: Duration = Duration::from_millis(400);

@@ -9,6 +9,10 @@ use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use cluster::host::guardian::{ExitStatus, Guardian, GuardianCommand, GuardianEvent, NodeSignal};
+use cluster::host::machine;
+use cluster::net::Subnet;
+use engine::driver::{Launcher, log_tail};
 use protocol::NodeId;
 use results::scenario::Mode;
 use results::{RunDir, Settings};
@@ -16,10 +20,6 @@ use serde_json::{Value as Json, json};
 
 use super::Subject;
 use super::subject::patience;
-use crate::driver::{Launcher, log_tail};
-use crate::host::guardian::{ExitStatus, Guardian, GuardianCommand, GuardianEvent, NodeSignal};
-use crate::host::machine;
-use crate::net::Subnet;
 
 const START_LIMIT: Duration = Duration::from_secs(10);
 const REPLY_LIMIT: Duration = Duration::from_secs(3);

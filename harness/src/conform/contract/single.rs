@@ -6,6 +6,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
+use cluster::host::guardian::ExitStatus;
 use nix::sys::signal::Signal;
 use results::scenario::Mode;
 use serde_json::{Value as Json, json};
@@ -14,7 +15,6 @@ use super::session::{POLL, Session};
 use super::subject::{key, patience};
 use super::{Findings, Rule, Subject};
 use crate::conform::Status;
-use crate::host::guardian::ExitStatus;
 
 /// How long a halted node is watched for further activity.
 const WATCH: Duration = Duration::from_millis(300);

@@ -4,19 +4,19 @@ use std::time::Duration;
 
 use anyhow::Result;
 use checker::families::raft;
+use cluster::system::{Backend, Extensions, Reads, System, options};
 use protocol::NodeId;
 use protocol::describe::Describe;
 use protocol::framing::Framing as WireFraming;
 use results::scenario::Mode;
 use results::{PartialSettings, Settings, Span};
+use search::executor;
+use search::frontend::usage;
+use search::run::Prepared;
 use serde_json::Value as Json;
 use workloads::Keys;
 
 use super::{Findings, Request, Rule};
-use crate::run::Prepared;
-use crate::search::executor;
-use crate::search::frontend::usage;
-use crate::system::{Backend, Extensions, Reads, System, options};
 
 const START_LIMIT: Duration = Duration::from_secs(15);
 /// The largest factor by which load extends a timeout.
@@ -63,7 +63,7 @@ impl<'a> Subject<'a> {
             min_ok: Some(1),
             ..request.scenario.clone()
         });
-        let mut base = crate::run::resolve(scenario).map_err(usage)?;
+        let mut base = search::run::resolve(scenario).map_err(usage)?;
         let first = base.workload.split(',').next().unwrap_or_default().trim();
         let has_registers = ["register", "read-write", "revisioned-kv"].contains(&first)
             && system.promises.reads == Reads::Linearizable;

@@ -15,18 +15,18 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::bail;
+use cluster::nemesis::heuristics::Heuristic;
+use cluster::system::System;
 use protocol::NodeId;
 use protocol::trace::TraceKind;
 use results::scenario::Mode;
 use results::{CheckVerdict, Overall, PartialSettings, RunDir, RunVerdict};
+use search::frontend::usage;
+use search::launcher::Unwatched;
+use search::run::{self, Backend, Prepared, RunResult};
 use serde_json::json;
 
 use super::{Request, Row, Status};
-use crate::nemesis::heuristics::Heuristic;
-use crate::run::{self, Backend, Prepared, RunResult};
-use crate::search::frontend::usage;
-use crate::search::launcher::Unwatched;
-use crate::system::System;
 use cases::{CASES, Case, Need};
 use record::Record;
 use script::{Script, Terms};

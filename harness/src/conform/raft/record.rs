@@ -70,7 +70,7 @@ impl Record {
         nodes: &[NodeId],
         group: Option<&String>,
     ) -> Result<Record, results::Error> {
-        let manifest = crate::manifest::Manifest::read(&run.manifest())?;
+        let manifest = cluster::manifest::Manifest::read(&run.manifest())?;
         let groups = Observed::read(run, &manifest)?.unwrap_or_default().groups;
         let (traces, group) = match groups.iter().position(|it| Some(it) == group) {
             Some(index) => (run.of_group(index), group.cloned()),

@@ -4,13 +4,12 @@
 
 use std::time::Duration;
 
+use cluster::nemesis::stage::{ASK, STAGE};
 use protocol::NodeId;
 use protocol::launch::Timing;
 use results::script::{Roles, ScriptedFault, ScriptedOp};
 use results::{PartialSettings, Span};
 use serde_json::{Value as Json, json};
-
-use crate::nemesis::stage::{ASK, STAGE};
 
 pub type Node = usize;
 pub const ALL: [Node; 5] = [1, 2, 3, 4, 5];

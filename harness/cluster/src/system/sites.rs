@@ -1,0 +1,28 @@
+//! The table `[sites]`: the code in which threads can be stalled, and whose coverage is measured.
+
+use serde::{Deserialize, Serialize};
+
+/// Changes to the default scope, which is the product's own code.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default, deny_unknown_fields)]
+pub struct Sites {
+    /// Prefixes of packages, functions or source paths that replace the default scope.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub only: Vec<String>,
+    /// Prefixes to add.
+    pub include: Vec<String>,
+    /// Prefixes to remove. They take precedence over the others.
+    pub exclude: Vec<String>,
+}
+
+impl Sites {
+    /// The tracer's scope for these prefixes. Sites in `named` are included regardless of them.
+    #[cfg(target_arch = "x86_64")]
+    pub fn scope(&self, named: Vec<String>) -> tracer::symbols::Scope {
+        let mut scope = tracer::symbols::Scope::default();
+        (scope.include, scope.exclude) = (self.include.clone(), self.exclude.clone());
+        (scope.only, scope.named) = (self.only.clone(), named);
+        scope
+    }
+}

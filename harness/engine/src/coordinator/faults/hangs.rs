@@ -1,0 +1,89 @@
+//! Which silences the faults explain, and which faults would cure a hang before it is judged.
+
+use cluster::nemesis::impact::NodeSet;
+use cluster::nemesis::stall;
+use results::fault_group::Group;
+
+use super::respite::disturbs;
+use super::{ActiveFault, Faults};
+use crate::coordinator::event::{Nanos, nanos};
+use crate::coordinator::limits;
+use crate::coordinator::nodes::{Nodes, Process};
+use crate::coordinator::pending_fault::PendingFault;
+use crate::coordinator::plan::Schedule;
+use crate::coordinator::silence::Disturbance;
+
+impl ActiveFault {
+    /// The nodes that may leave any request unanswered because of this fault.
+    pub(super) fn disturbed_nodes(&self) -> NodeSet {
+        match self.kind.group {
+            Some(Group::ClientLinks | Group::Tcp) => NodeSet::MAX,
+            _ => !self.on_members.majority(),
+        }
+    }
+}
+
+impl Faults {
+    pub fn disturbance(&self, nodes: &Nodes) -> Disturbance {
+        let is_restored =
+            !self.operator.actions.owes_undo() && self.operator.membership_problem().is_none();
+        // Nothing says which node an unfinished change has removed.
+        let mut all =
+            Disturbance { nodes: if is_restored { 0 } else { NodeSet::MAX }, is_general: false };
+
+        for fault in self.active.values() {
+            if disturbs(fault) || !fault.links.is_empty() || stall::is_stall(fault.kind) {
+                all.is_general = true;
+                all.nodes |= fault.disturbed_nodes();
+            }
+        }
+        if let Some(backoff) = self.backoff {
+            all.is_general = true;
+            all.nodes |= backoff.nodes;
+        }
+
+        for (at, node) in nodes.iter().enumerate().filter(|(_, it)| !it.has_completed) {
+            let is_faulty = node.is_damaged() || nodes.byzantine.contains(&node.id);
+            if node.paused && self.is_closed {
+                // The rounds test whether a read needs the other nodes.
+                all.nodes = NodeSet::MAX;
+            } else if node.process != Process::Running || node.paused || is_faulty {
+                all.nodes |= 1 << at;
+            }
+        }
+        all.is_general |= all.nodes != 0;
+        all
+    }
+
+    /// Whether a drawn fault may restart a process while a node is silent. The cause of a hang may
+    /// be on another node, so its targets do not matter.
+    pub(super) fn may_cure_hang(&self, pending: &PendingFault) -> bool {
+        self.silent.is_some() && self.is_drawn_restart(pending)
+    }
+
+    /// Whether a due restart must wait until the roll call has reached every node.
+    pub(super) fn awaits_roll_call(&mut self, pending: &PendingFault, now: Nanos) -> bool {
+        if !self.is_drawn_restart(pending) || !pending.is_independent() {
+            return false;
+        }
+
+        let due_at = self.restart_due_at.take().unwrap_or(now);
+        let must_wait = self.has_unheard_node && pending.postponed < nanos(limits::TURN_TIMEOUT);
+        self.restart_due_at = must_wait.then_some(due_at);
+        must_wait
+    }
+
+    fn is_drawn_restart(&self, pending: &PendingFault) -> bool {
+        let restarts = match pending.kind.group {
+            Some(Group::Kill | Group::Restart | Group::Process | Group::Damage | Group::Disk) => {
+                true
+            }
+            Some(Group::Membership) => self.plan.membership.is_some(),
+            Some(_) => false,
+            // The operator's actions can do anything.
+            None => true,
+        };
+        let is_drawn = !pending.is_scripted && matches!(self.plan.schedule, Schedule::Random);
+        restarts && is_drawn
+    }
+}

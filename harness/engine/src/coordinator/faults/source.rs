@@ -1,0 +1,132 @@
+//! The random faults of a run, as a function of the seed.
+
+use std::time::Duration;
+
+use cluster::nemesis::finale;
+use cluster::nemesis::focus::{Focus, focus};
+use cluster::nemesis::follow_up::{self, FaultPool};
+use cluster::nemesis::heuristics::Heuristic;
+use cluster::nemesis::moments::Moment;
+use cluster::nemesis::relay::Relay;
+use cluster::nemesis::schedule::{Due, Pace, follow, schedule};
+use cluster::nemesis::{FaultKind, HALT_KEYS, confirmation};
+use protocol::NodeId;
+use results::scenario::Branch;
+use workloads::random::Stream;
+
+use super::respite::CALM_SHARE;
+use super::slow_syncs;
+use crate::coordinator::event::{Nanos, nanos};
+use crate::coordinator::pending_fault::PendingFault;
+use crate::coordinator::{FaultPlan, Schedule};
+
+/// The part of the plan that a run focuses on. It stays the same when a run branches.
+pub(super) struct Source {
+    pub kinds: Vec<&'static FaultKind>,
+    /// The moments that independent faults wait for.
+    pub awaited: Vec<&'static Moment>,
+    pub pace: Pace,
+    pub pool: FaultPool,
+}
+
+/// The faults of `nemesis::finale`, each with its time.
+pub(super) fn fixed(plan: &FaultPlan, seed: u64) -> Vec<(Nanos, PendingFault)> {
+    let all = finale::faults(seed, &plan.kinds, plan.pace, plan.heuristics).into_iter();
+    all.map(|due| (nanos(due.at), PendingFault::drawn(due, &plan.kinds))).collect()
+}
+
+impl Source {
+    pub fn new(plan: &FaultPlan, seed: u64) -> Source {
+        let length = finale::writing_time(plan.pace.length, plan.heuristics);
+        let pace = Pace { length, ..plan.pace };
+        let Focus { kinds, moments: mut awaited } = match plan.is_focused {
+            true => focus(seed, plan.kinds.clone(), &plan.moments, pace),
+            false => Focus { kinds: plan.kinds.clone(), moments: plan.moments.clone() },
+        };
+        awaited.retain(|_| plan.heuristics.has(Heuristic::Moments));
+        Source { pool: FaultPool::new(&plan.kinds, &kinds), kinds, awaited, pace }
+    }
+
+    /// The faults of a seed, in order of time.
+    pub fn draw(&self, plan: &FaultPlan, seed: u64) -> impl Iterator<Item = PendingFault> + use<> {
+        let kinds = self.kinds.clone();
+        let drawn: Box<dyn Iterator<Item = Due> + Send> = match plan.schedule {
+            Schedule::Availability(terms, _) => {
+                Box::new(terms.schedule(seed, kinds.len(), self.pace, &self.awaited))
+            }
+            Schedule::Confirmation(_) => Box::new(confirmation::draw(seed, kinds.len(), self.pace)),
+            Schedule::Episodes(_) => Box::new(std::iter::empty()),
+            Schedule::Random => {
+                let relay = Relay::new(seed, &kinds).filter(|_| plan.has_rolling_crashes);
+                let drawn = schedule(seed, kinds.len(), self.pace, &self.awaited).with_relay(relay);
+                Box::new(follow(drawn, seed, kinds.clone(), plan.moments.clone(), plan.heuristics))
+            }
+        };
+        let opens =
+            plan.heuristics.has(Heuristic::OpeningFault) && !plan.schedule.has_quiet_times();
+        let calms = plan.heuristics.has(Heuristic::CalmActions).then(|| Stream::new(seed, "calms"));
+        let has_slow_syncs =
+            plan.heuristics.has(Heuristic::SlowSyncs) && !plan.schedule.has_quiet_times();
+        let (slow, allowed) = (Stream::new(seed, "slow-syncs"), plan.kinds.clone());
+
+        drawn
+            .map(move |due| match opens && due.id == 0 && due.turn.is_none() {
+                true => Due { at: Duration::ZERO, lasts: due.at + due.lasts, moment: None, ..due },
+                false => due,
+            })
+            .map(move |due| {
+                if has_slow_syncs
+                    && let Some(kill) =
+                        slow_syncs::draw(due, &kinds, &allowed, &mut slow.at(due.id))
+                {
+                    return kill;
+                }
+
+                let awaits_calm = calms.as_ref().is_some_and(|it| {
+                    kinds[due.kind].group.is_none() && it.at(due.id).chance(CALM_SHARE)
+                });
+                let due =
+                    if awaits_calm { Due { moment: None, joins_after: None, ..due } } else { due };
+                let mut fault = PendingFault::drawn(due, &kinds);
+                fault.awaits_calm = awaits_calm;
+                fault
+            })
+    }
+
+    /// The follow-up faults of a seed (`nemesis::follow_up`), in order of time.
+    pub fn follow_ups(
+        &self,
+        plan: &FaultPlan,
+        seed: u64,
+    ) -> impl Iterator<Item = PendingFault> + use<> {
+        let are_wanted =
+            !plan.schedule.has_quiet_times() && plan.heuristics.has(Heuristic::FollowUps);
+        let moments = if are_wanted { &plan.moments[..] } else { &[] };
+        let kinds = self.pool.kinds.clone();
+        follow_up::draw(seed, self.pool.clone(), moments, self.pace)
+            .map(move |due| PendingFault::drawn(due, &kinds))
+    }
+
+    /// The faults for the node that a branch's `strike` selects, each with its delay.
+    pub fn strikes(&self, branch: Branch, node: &NodeId) -> Vec<(Nanos, PendingFault)> {
+        let kinds = &self.pool.kinds;
+        let mut volley = follow_up::volley(branch.seed, &self.pool, self.pace);
+        let kill = kinds.iter().position(|kind| kind.name == "kill-one");
+        if branch.halt_after.is_some() {
+            // Inject only a kill: another fault could keep the node from reaching its crash point.
+            let lasts = self.pace.duration;
+            volley = Vec::from_iter(volley.first().zip(kill).map(|(due, kind)| Due {
+                kind,
+                lasts,
+                ..*due
+            }));
+        }
+        let strike = |due: Due| {
+            let mut fault = PendingFault::drawn(due, kinds);
+            fault.params.extend(branch.halt_after.map(|it| (HALT_KEYS[0].to_owned(), it.into())));
+            fault.actor = Some(node.clone());
+            (nanos(due.at), fault)
+        };
+        volley.into_iter().map(strike).collect()
+    }
+}

@@ -1,0 +1,367 @@
+//! The event loop of virtual time, and the interface that a driver implements for it.
+
+use std::cell::OnceCell;
+use std::collections::{BTreeSet, VecDeque};
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use cluster::host::guardian::NodeSignal;
+use cluster::host::supervisor;
+use cluster::net::{FaultCounters, FaultId, LinkTable, TableError};
+use protocol::NodeId;
+use protocol::any::AnyRequest;
+use tokio::sync::mpsc;
+use tracer::SiteWatch;
+use tracer::inspect::Request;
+
+use super::freeze::{Debugger, Stopped};
+use super::limits;
+use super::state::{Sim, Timer};
+use crate::coordinator::Snapshot;
+use crate::coordinator::event::{
+    Action, Change, ClientIndex, ClockSetting, DataChange, Ending, Event, HaltPoint, Note,
+};
+use crate::driver::Watcher;
+
+/// The wait for a silent node raises the limit on syscalls by this factor.
+const HANG_FACTOR: u64 = 8;
+
+/// Executes nodes in virtual time. Undocumented methods implement the [`Action`] of their name.
+pub(super) trait Driver {
+    type Timer;
+    /// Loop iterations between checks of the wall clock and of interrupts.
+    const HOUSEKEEPING_TURNS: u32;
+
+    /// The shared state.
+    fn sim(&mut self) -> &mut Sim<Self::Timer>;
+    /// Advances the run. Increments `Sim::turns` unless it only waited for a node.
+    /// `is_overdue` tells when an interrupt has waited too long for the turn to end.
+    fn turn(&mut self, is_overdue: &dyn Fn() -> bool);
+    /// Takes all further draws from this seed.
+    fn reseed(&mut self, seed: u64);
+    /// Handles an expired timer.
+    fn on_timer(&mut self, timer: Self::Timer);
+    /// Starts a node. Returns the `Started` event, unless the driver posts that event later.
+    fn start(&mut self, at: usize, incarnation: u32) -> Result<Option<Event>, String>;
+    fn signal(&mut self, node: &NodeId, incarnation: u32, signal: NodeSignal);
+    fn halt(&mut self, node: &NodeId, incarnation: u32, point: HaltPoint);
+    fn set_clock(&mut self, at: usize, clock: ClockSetting);
+    fn begin_try(&mut self, client: ClientIndex, node: &NodeId, msg_id: u64, request: AnyRequest);
+    fn abandon(&mut self, client: ClientIndex, msg_id: u64) -> Option<Event>;
+    fn publish_links(&mut self, table: &LinkTable) -> Result<(), TableError>;
+    fn counters(&self, fault: FaultId) -> FaultCounters;
+    /// Prepares to freeze. Called before any node starts.
+    fn inspect(&mut self, at: usize, request: Request);
+    /// Stops the inspected node, if the requested moment has come.
+    fn freeze(&mut self) -> Result<Option<Stopped>, String>;
+
+    fn fail_disk(&mut self, node: &NodeId, _: FaultId, _: tracer::DiskFault) {
+        self.sim().records.fail(format!("this backend cannot make the disk of {node} fail"));
+    }
+
+    fn request(&mut self, node: &NodeId, _: &supervisor::Request) {
+        self.sim().records.fail(format!("this backend cannot act on single processes of {node}"));
+    }
+
+    fn heal_disks(&mut self, _: FaultId) {}
+
+    fn begin_workload(&mut self) {}
+
+    fn sample_stacks(&mut self) {}
+
+    /// The TCP addresses on which a node listens.
+    fn listeners(&self, _: usize) -> BTreeSet<SocketAddr> {
+        BTreeSet::new()
+    }
+
+    /// See [`Snapshot::busy_loop`].
+    fn busy_loop(&self) -> Option<String> {
+        None
+    }
+
+    fn watch_sites(&mut self, _: &[SiteWatch]) -> Option<Event> {
+        Some(Event::HarnessFailed("sites need traced lockstep".to_owned()))
+    }
+
+    fn survey(&mut self, _is_on: bool) -> Option<Event> {
+        self.watch_sites(&[])
+    }
+
+    /// Returns whether a thread is held.
+    fn stall(&mut self, _at: usize, _: FaultId) -> bool {
+        false
+    }
+
+    fn end_stall(&mut self, _: FaultId) {}
+
+    fn flush(&mut self) {
+        self.sim().flush();
+    }
+
+    /// Checks on helper processes. Called at wall-clock intervals.
+    fn supervise(&mut self) {}
+
+    /// Runs until the coordinator finishes.
+    fn drive(&mut self, interrupts: &mut mpsc::Receiver<()>, watcher: &mut dyn Watcher) {
+        let (began, cpu_before) = (Instant::now(), thread_cpu());
+        let (mut flushed, mut shown) = (began, began);
+        if let Some((at, request)) = watcher.debugger().map(|it| it.request()) {
+            self.inspect(at, request);
+        }
+
+        let actions = self.sim().coordinator.begin(0);
+        let events: Vec<Event> = actions.into_iter().filter_map(|it| self.execute(it)).collect();
+        self.sim().wakeup = self.sim().coordinator.next_wakeup(0);
+        for event in events {
+            self.dispatch(event);
+        }
+
+        let (mut iterations, mut waited) = (0_u32, Duration::ZERO);
+        // An interrupt takes effect at the end of a turn, where a replay can repeat it.
+        let mut interrupt: Option<Instant> = None;
+        let (mut was_interrupted, has_debugger) = (false, watcher.debugger().is_some());
+        while self.sim().ending.is_none() {
+            iterations = iterations.wrapping_add(1);
+            let waiting = self.sim().stats.waiting;
+            if iterations.is_multiple_of(Self::HOUSEKEEPING_TURNS)
+                || waiting >= waited + limits::FLUSH
+            {
+                waited = waiting;
+                let now = Instant::now();
+                if now.duration_since(flushed) >= limits::FLUSH {
+                    flushed = now;
+                    self.flush();
+                    self.supervise();
+                    for failure in self.sim().failures() {
+                        self.dispatch(failure);
+                    }
+                }
+
+                if now.duration_since(shown) >= limits::SHOW {
+                    shown = now;
+                    let snapshot = Snapshot {
+                        busy_loop: self.busy_loop(),
+                        ..self.sim().coordinator.snapshot()
+                    };
+                    watcher.show(Duration::from_nanos(self.sim().now), &snapshot);
+                }
+
+                let sim = self.sim();
+                if interrupts.try_recv().is_ok() && !has_debugger {
+                    (interrupt, was_interrupted) = (Some(now), true);
+                }
+                if interrupt.take_if(|at| now.duration_since(*at) > limits::STOP).is_some() {
+                    // The turn takes too long: give up on an exact replay.
+                    sim.stopped.take_if(|_| !sim.is_ending);
+                    self.dispatch(Event::Interrupted);
+                }
+            }
+
+            let before = self.sim().turns;
+            let awaited_since = OnceCell::new();
+            self.turn(&|| {
+                let is_awaited = was_interrupted || !has_debugger && !interrupts.is_empty();
+                is_awaited && awaited_since.get_or_init(Instant::now).elapsed() > limits::BUSY_TURN
+            });
+            if let Some(debugger) = watcher.debugger() {
+                self.offer(debugger);
+            }
+
+            let sim = self.sim();
+            // A cluster that is stuck needs time to be found so.
+            let factor = if sim.coordinator.is_healed() { 2 } else { 1 };
+            let is_over = |limit: &mut u64| {
+                let used = sim.stats.syscalls / factor;
+                used > *limit
+                    && (used / HANG_FACTOR > *limit || !sim.coordinator.awaits_silent_node())
+            };
+            let is_spent = sim.syscalls_max.take_if(is_over).is_some();
+            if sim.turns != before
+                && sim.ending.is_none()
+                && (interrupt.take().is_some() || is_spent || sim.stops.contains(&sim.turns))
+            {
+                sim.stopped.iter_mut().for_each(|stopped| stopped.push(sim.turns));
+                if is_spent || self.busy_loop().is_some() {
+                    self.sample_stacks();
+                }
+                self.dispatch(Event::Interrupted);
+            }
+        }
+
+        let Sim { stats, now, .. } = self.sim();
+        stats.real = began.elapsed();
+        stats.cpu = thread_cpu().saturating_sub(cpu_before);
+        stats.virtual_ns = *now;
+        tracing::debug!(driver_cpu_ms = stats.cpu.as_millis());
+    }
+
+    /// Hands the run to the debugger once it is frozen, and then ends it.
+    fn offer(&mut self, debugger: &mut dyn Debugger) {
+        if let Some(stopped) = self.freeze().transpose() {
+            self.flush();
+            let (at, _) = debugger.request();
+            debugger.inspect(stopped.and_then(|node| self.sim().frozen(at, node)));
+        } else if !debugger.is_cancelled() {
+            return;
+        }
+        self.sim().ending = Some(Ending::Unsupported("a frozen run cannot continue".to_owned()));
+    }
+
+    /// Fires all expired timers, then wakes the coordinator if its deadline has passed.
+    fn fire_timers(&mut self) {
+        let now = self.sim().now;
+        while self.sim().is_running() {
+            match self.sim().timers.pop_expired(now) {
+                Some(Timer::Event(event)) => self.dispatch(event),
+                Some(Timer::Branch(branch)) => {
+                    if !branch.has_point() {
+                        self.reseed(branch.seed);
+                    }
+                    self.sim().coordinator.branch(now, branch);
+                    self.dispatch(Event::Wakeup);
+                }
+                Some(Timer::Driver(timer)) => self.on_timer(timer),
+                None if self.sim().wakeup.is_some_and(|at| at <= now) => {
+                    return self.dispatch(Event::Wakeup);
+                }
+                None => return,
+            }
+        }
+    }
+
+    /// Passes the observer's new events to armed triggers.
+    fn report_observed(&mut self) {
+        let events = self.sim().observer().map(|observer| observer.take_events());
+        for (node, time, event) in events.unwrap_or_default() {
+            let late = self.sim().now.saturating_sub(time);
+            self.dispatch(Event::Traced { node, event, late });
+        }
+    }
+
+    /// Passes an event to the coordinator and executes its actions, until no event is left.
+    fn dispatch(&mut self, event: Event) {
+        let now = self.sim().now;
+        let mut events = VecDeque::from([event]);
+        while let Some(event) = events.pop_front() {
+            self.sim().records.status(now, &event);
+            for action in self.sim().coordinator.handle(now, event) {
+                events.extend(self.execute(action));
+            }
+        }
+        // Time must advance between wake-ups.
+        self.sim().wakeup = self.sim().coordinator.next_wakeup(now).map(|at| at.max(now + 1));
+    }
+
+    /// Executes an action, and returns its immediate result.
+    fn execute(&mut self, action: Action) -> Option<Event> {
+        let sim = self.sim();
+        match action {
+            Action::Start { node, incarnation } => {
+                let (at, began) = (sim.index(&node)?, Instant::now());
+                sim.records.recorder.begin_incarnation(&node, incarnation);
+                sim.records.recorder.marks.start(sim.now, &node, incarnation);
+                sim.mark_output(&node, incarnation);
+                if let Some(observer) = sim.observer() {
+                    observer.read_log(at, u64::MAX);
+                }
+
+                let started = self.start(at, incarnation);
+                if let Some(observer) = self.sim().observer() {
+                    observer.started(at, incarnation);
+                }
+                self.sim().stats.processes += began.elapsed();
+                return started
+                    .unwrap_or_else(|why| Some(Event::StartFailed { node, incarnation, why }));
+            }
+
+            Action::Signal { node, incarnation, signal } => self.signal(&node, incarnation, signal),
+            Action::Supervise { node, request } => self.request(&node, &request),
+            Action::Halt { node, incarnation, point } => self.halt(&node, incarnation, point),
+            Action::SetClock { node, clock } => {
+                let at = sim.index(&node)?;
+                self.set_clock(at, clock);
+                return Some(Event::ClockSet { node, clock });
+            }
+
+            Action::Damage { node, fault, damage } => return Some(sim.damage(node, fault, damage)),
+            Action::FailDisk { node, id, fault } => self.fail_disk(&node, id, fault),
+            Action::HealDisks(id) => self.heal_disks(id),
+            Action::WatchSites(watches) => return self.watch_sites(&watches),
+            Action::SampleStacks => self.sample_stacks(),
+            Action::Survey(is_on) => return self.survey(is_on),
+            Action::Stall { node, fault } => {
+                let at = sim.index(&node)?;
+                return Some(Event::Stalled { is_held: self.stall(at, fault), node, fault });
+            }
+            Action::EndStall(fault) => self.end_stall(fault),
+            Action::Excuse { node, incarnation } => sim.excuse(&node, incarnation),
+
+            Action::PrepareRestart { node, change } => {
+                sim.records.recorder.statuses.changed(&change);
+                let data = sim.create_data_dir(&node);
+                let done =
+                    data.and_then(|data| sim.launcher.prepare_restart(&node, &change, &data));
+                if let (Ok(true), Some(observer)) = (&done, sim.observer()) {
+                    observer.wiped(&node);
+                }
+                match (change, sim.observer()) {
+                    (Change::Data(DataChange::Empty | DataChange::Stale), Some(observer)) => {
+                        observer.damaged(&node)
+                    }
+                    (Change::Recover(_), Some(observer)) => observer.recovering(true),
+                    (Change::Recovered, Some(observer)) => observer.recovering(false),
+                    _ => {}
+                }
+                return done.err().map(Event::HarnessFailed);
+            }
+
+            Action::Repair(node) => sim.repair(&node),
+            Action::Attempt { client, node, msg_id, request } => {
+                self.begin_try(client, &node, msg_id, request);
+            }
+            Action::Abandon { client, msg_id } => return self.abandon(client, msg_id),
+            Action::PublishLinks(table) => {
+                let error = self.publish_links(&table).err()?;
+                return Some(Event::HarnessFailed(format!("cannot apply link rules: {error}")));
+            }
+            // The router delivers its backlog at the heal.
+            Action::MeasureBackoff => {}
+            Action::Count(fault) => {
+                return Some(Event::Counted { fault, counters: self.counters(fault) });
+            }
+
+            Action::Invoke(invoke) => sim.records.invoke(sim.now, &invoke),
+            Action::Complete(complete) => sim.records.complete(sim.now, &complete),
+            // A late completion is not part of the digest: the messages already determine it, and
+            // earlier versions discarded it.
+            Action::CompleteLate(late) => sim.records.write(|it| it.complete_late(sim.now, &late)),
+            Action::Fault(event) => sim.record_fault(event),
+            Action::Flush => self.flush(),
+            Action::Note(Note::Unready(mut unready)) => {
+                let at = unready.node.as_ref().and_then(|it| sim.index(it));
+                unready.listeners = at.map(|it| self.listeners(it)).unwrap_or_default();
+                let sim = self.sim();
+                sim.records.write(|recorder| recorder.note(sim.now, Note::Unready(unready)));
+            }
+            Action::Note(note) => {
+                let has_begun = note == Note::WorkloadBegan;
+                sim.records.write(|recorder| recorder.note(sim.now, note));
+                if has_begun {
+                    self.begin_workload();
+                }
+            }
+            Action::Finish(ending) => sim.ending = Some(ending),
+        }
+        None
+    }
+}
+
+/// Processor time that this thread has used.
+fn thread_cpu() -> Duration {
+    let usage = nix::sys::resource::getrusage(nix::sys::resource::UsageWho::RUSAGE_THREAD);
+    let Ok(usage) = usage else { return Duration::ZERO };
+    let time = |time: nix::sys::time::TimeVal| {
+        Duration::new(time.tv_sec().unsigned_abs(), time.tv_usec().unsigned_abs() as u32 * 1_000)
+    };
+    time(usage.user_time()) + time(usage.system_time())
+}

@@ -1,0 +1,18 @@
+//! The virtual-time drivers: protocol lockstep and traced lockstep.
+//!
+//! Both implement `event_loop::Driver` over the shared `state::Sim`, which holds the coordinator,
+//! the clock, the timer queue and the records. A driver supplies only how nodes execute.
+
+mod damage;
+mod event_loop;
+mod excuses;
+pub mod freeze;
+mod health;
+mod limits;
+pub mod lockstep;
+pub mod processor;
+mod state;
+mod timers;
+#[cfg(target_arch = "x86_64")]
+pub mod traced;
+mod transcript;

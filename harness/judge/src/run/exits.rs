@@ -1,0 +1,107 @@
+//! `unexpected-exit`: nodes exit only when a fault stops them, and their children do not crash.
+
+use std::collections::BTreeSet;
+
+use cluster::host::crash_log;
+use cluster::manifest::{ChildCrash, Manifest};
+use results::fault_log::{FaultEvent, FaultEvidence};
+use results::manifest::UnexpectedExit;
+use results::{Check, CheckVerdict};
+use serde::Serialize;
+use serde_json::json;
+
+use super::run_checks::UNEXPECTED_EXIT;
+use crate::finding::{Checked, Examined, Finding, Findings};
+use crate::signature::Signature;
+
+/// A record of the check's evidence.
+#[derive(Serialize)]
+struct Exit {
+    #[serde(flatten)]
+    exit: UnexpectedExit,
+    /// The signature of the crash that the tracer saw.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    signature: Option<Signature>,
+    #[serde(skip)]
+    is_of_child: bool,
+}
+
+impl Exit {
+    fn of_node(manifest: &Manifest, exit: &UnexpectedExit) -> Exit {
+        let mut crashes = manifest.internal.crashes.iter();
+        let crash = crashes.find(|it| (&it.node, it.incarnation) == (&exit.node, exit.incarnation));
+        let signature = crash.and_then(|it| Signature::of_crash(it, &exit.log_tail));
+        Exit { exit: exit.clone(), signature, is_of_child: false }
+    }
+
+    fn of_child(child: &ChildCrash) -> Exit {
+        let ChildCrash { time, executable, crash, excuse, log_tail } = child.clone();
+        let signature = Signature::of_crash(&crash, &log_tail);
+        let status = format!("{} in process `{executable}`", crash.signal);
+        let (node, incarnation) = (crash.node, crash.incarnation);
+        let exit = UnexpectedExit { time, node, incarnation, status, excuse, log_tail };
+        Exit { exit, signature, is_of_child: true }
+    }
+
+    fn finding(&self) -> Finding {
+        let UnexpectedExit { node, incarnation, status, time, log_tail, .. } = &self.exit;
+        let subject = if self.is_of_child { "a child process of node" } else { "node" };
+        let origin =
+            self.signature.as_ref().map(|it| format!(", after {}", it.cause())).unwrap_or_default();
+        let said = crash_log::cause(log_tail).map(|line| format!(": {line}")).unwrap_or_default();
+        let seconds = *time as f64 / 1e9;
+        let reason = format!(
+            "{subject} {node} (incarnation {incarnation}) exited unexpectedly {seconds:.3} s into the run{origin}: {status}{said}"
+        );
+
+        let by_log = Signature::of_exit(status, log_tail);
+        let (signature, aliases) = match &self.signature {
+            Some(traced) => (traced.clone(), vec![by_log]),
+            None => (by_log, Vec::new()),
+        };
+        let found = Finding::of_record(UNEXPECTED_EXIT, signature, reason, json!([self]));
+        Finding { aliases, ..found.at(Some(node), Some(*time)) }
+    }
+}
+
+pub fn check(manifest: &Manifest) -> Checked {
+    let of_nodes = manifest.exits.iter().map(|exit| Exit::of_node(manifest, exit));
+    let of_children = manifest.internal.child_crashes.iter().map(Exit::of_child);
+    let mut exits =
+        Vec::from_iter(of_nodes.chain(of_children).filter(|it| it.exit.excuse.is_none()));
+    exits.sort_by_key(|it| it.exit.time);
+
+    let found =
+        Findings { all: exits.iter().map(Exit::finding).collect(), examined: Examined::Whole };
+    found.violated().unwrap_or_else(|| Check::new(UNEXPECTED_EXIT, CheckVerdict::Valid, "").into())
+}
+
+/// A sentence for each crash of a child process that is no finding.
+pub fn notes(manifest: &Manifest) -> impl Iterator<Item = String> {
+    manifest.internal.child_crashes.iter().filter_map(|child| {
+        let ChildCrash { executable, crash, excuse, .. } = child;
+        let (node, signal) = (&crash.node, &crash.signal);
+        Some(format!(
+            "the process `{executable}` of {node} died of {signal}, which is no finding: {}",
+            excuse.as_ref()?
+        ))
+    })
+}
+
+/// A sentence for each node that had to be killed after SIGTERM.
+pub fn slow_shutdowns(faults: &[FaultEvent]) -> BTreeSet<String> {
+    let note = |(at, event): (usize, &FaultEvent)| {
+        let FaultEvidence::Terminated { terminated, .. } = event.observed() else { return None };
+        // Another fault may have killed it within its grace period.
+        let earlier = faults[..at].iter().rev().take_while(|it| it.time == event.time);
+        let mut beside = earlier.chain(faults[at..].iter().take_while(|it| it.time == event.time));
+        let was_killed = beside
+            .any(|it| it.id == event.id && it.observed().signalled_node() == Some(&terminated));
+        was_killed.then(|| {
+            format!(
+                "{terminated} did not exit within the grace period after SIGTERM, and was killed"
+            )
+        })
+    };
+    faults.iter().enumerate().filter_map(note).collect()
+}

@@ -1,0 +1,671 @@
+//! `liveness`: after the last heal the system served again.
+//!
+//! The coordinator records the conditions that it can observe, such as a missing leader. The others
+//! follow from the history. An unmet condition is a violation only if the system is to blame.
+
+use std::collections::BTreeMap;
+
+use cluster::manifest::LivenessFailure::{self, ClosedPort, RefusedOperation, UnresponsiveNode};
+use cluster::manifest::{
+    Absences, Manifest, Part, Periods, Response, Responses, Service, Silence, UnfinishedStep,
+    Unhealthy,
+};
+use cluster::nemesis::heuristics::Heuristic;
+use cluster::words::plural;
+use protocol::NodeId;
+use results::evidence::Evidence;
+use results::manifest::Recovery;
+use results::scenario::Mode;
+use results::{Check, CheckVerdict};
+use serde_json::json;
+
+use super::wait::{later_wait, why_undecided};
+use super::{QUOTED_MAX, Report, Scope, Symptom};
+use crate::compat;
+use crate::finding::Finding;
+use crate::run::activity::{Activity, Kind};
+use crate::run::parts;
+
+/// The check that a healed cluster makes progress.
+pub const LIVENESS: &str = "liveness";
+
+/// A field of the check's evidence, set if every node was running at the end of the recovery.
+pub const WERE_ALL_RUNNING: &str = "were_all_running";
+
+/// An operation kind with fewer failures than this counts as untried. Blaming the system takes
+/// `FAILURES_TO_BLAME` failures.
+const FAILURES_MIN: u64 = 3;
+const FAILURES_TO_BLAME: u64 = 20;
+
+/// The harness may learn of a passed health check this much later.
+const HEALTH_DELAY_NS: u64 = 1_500_000_000;
+
+/// The unmet conditions of one node, or of the cluster.
+type Conditions = Vec<(LivenessFailure, String)>;
+
+/// Work that succeeded before the last heal, and not after it.
+#[derive(Default)]
+pub struct Shortfall {
+    /// The conditions for which the system is to blame, by node.
+    blamed: BTreeMap<Option<NodeId>, Conditions>,
+    /// The conditions that may also be due to the system's design or to a mistake in the test.
+    doubts: BTreeMap<Option<NodeId>, Vec<String>>,
+    /// The operation kinds with too few attempts for a verdict.
+    pub untried: Vec<String>,
+}
+
+impl Shortfall {
+    /// `has_faults`: whether a fault took effect.
+    pub fn of(manifest: &Manifest, activity: &Activity, has_faults: bool) -> Shortfall {
+        let mut shortfall = Shortfall::default();
+        let (Some(service), Some(recovery)) = (&manifest.internal.service, &manifest.recovery)
+        else {
+            return shortfall;
+        };
+        if manifest.internal.commands.is_none() {
+            let parts = parts::of(manifest);
+            let is_built_in = |it: &Part| workloads::catalogue::named(&it.workload).is_some();
+            for kind in &activity.kinds {
+                shortfall.add_operation(kind, is_built_in(&parts[kind.part]));
+            }
+            shortfall.add_keys(&activity.unreadable_keys);
+            shortfall.add_nodes(service, false, parts.iter().all(is_built_in));
+        } else {
+            // Allow at least twice the initial startup time, because a restart may take longer than
+            // the first start. A vain wait for `setup_complete` is not part of that time.
+            let ready_ns = manifest.times.ready.unwrap_or(0);
+            let has_waited = ready_ns >= cluster::time::nanos(manifest.scenario.start_limit.0);
+            let start_ns = service.nodes_ready_ns.filter(|_| has_waited).unwrap_or(ready_ns);
+            let is_dead = service.served_again.is_empty() && recovery.waited_ns / 2 >= start_ns;
+            shortfall.add_commands(service, &activity.kinds, is_dead);
+        }
+        shortfall.add_absences(&service.absences, recovery.waited_ns, manifest.times.first_fault);
+        if shortfall.blamed.is_empty() && shortfall.doubts.is_empty() {
+            // If no command ever worked, the run is vacuous instead.
+            let had_worked = manifest.internal.commands.as_ref().is_some_and(|it| it.worked > 0);
+            if service.is_late {
+                shortfall.doubt("the nodes served again only after the recovery limit".into());
+            } else if had_worked && has_faults && service.served_again.is_empty() {
+                let why = "no command both used a node and succeeded after the last heal";
+                shortfall.doubt(why.into());
+            }
+        }
+        shortfall
+    }
+
+    fn add(
+        &mut self,
+        is_blamed: bool,
+        node: Option<&NodeId>,
+        failure: LivenessFailure,
+        why: String,
+    ) {
+        match is_blamed {
+            true => self.blamed.entry(node.cloned()).or_default().push((failure, why)),
+            false => self.doubts.entry(node.cloned()).or_default().push(why),
+        }
+    }
+
+    fn doubt(&mut self, why: String) {
+        self.doubts.entry(None).or_default().push(why);
+    }
+
+    /// Records an operation kind that no longer succeeds after the last heal. A user's workload may
+    /// exhaust a resource, after which the system is right to refuse requests. The system is
+    /// therefore blamed only if the workload is built in.
+    fn add_operation(&mut self, kind: &Kind, is_built_in: bool) {
+        let Kind { name, before_heal, after_heal, last_error, .. } = kind;
+        if before_heal.succeeded() == 0 || after_heal.ok > 0 {
+            return;
+        }
+        match after_heal.failed {
+            _ if after_heal.observed > 0 => {
+                let has_ceased = !is_built_in && before_heal.ok > 0 && name != "cas";
+                self.untried.extend(has_ceased.then(|| format!("a successful `{name}`")));
+            }
+            0 => {}
+            1..FAILURES_MIN => self.untried.push(format!("`{name}`")),
+            failed => self.add(
+                is_built_in && failed >= FAILURES_TO_BLAME,
+ None,               RefusedOperation,
+                format!("none of {failed} operations `{name}` succeeded after the last heal ({last_error})"),
+            ),
+        }
+    }
+
+    fn add_keys(&mut self, unreadable: &[String]) {
+        if let Some(first) = unreadable.first() {
+            let keys = plural(unreadable.len() as u64, "key");
+            self.doubt(format!(
+                "after the last heal, every operation failed on {keys}, such as {first}"
+            ));
+        }
+    }
+
+    /// A restart may take longer than the first start, so it gets twice that time. A closed port
+    /// never blames the system, because a standby may listen only when it is active.
+    fn add_absences(&mut self, absences: &Absences, waited_ns: u64, first_fault: Option<u64>) {
+        for Unhealthy { node, first_ns, latest_first_ns, output } in &absences.unhealthy {
+            // Some health checks pass only on the active node.
+            let undisturbed_until = first_fault.unwrap_or(u64::MAX).max(*first_ns);
+            let may_be_standby =
+                latest_first_ns.saturating_sub(HEALTH_DELAY_NS) > undisturbed_until;
+
+            let why = format!("{node} has not passed its health check again: {output}");
+            self.add(
+                waited_ns / 2 >= *first_ns && !may_be_standby,
+                Some(node),
+                UnresponsiveNode,
+                why,
+            );
+        }
+        self.add_closed(&absences.closed, false);
+
+        let unchecked = absences.unchecked.iter().chain(&absences.never_healthy);
+        self.untried.extend(unchecked.map(|node| format!("the health of {node}")));
+        self.untried.extend(absences.standbys.iter().map(|node| format!("an open port of {node}")));
+    }
+
+    fn add_closed(&mut self, nodes: &[NodeId], is_blamed: bool) {
+        for node in nodes {
+            let why = format!("{node} listened before the faults, and no longer does");
+            self.add(is_blamed, Some(node), ClosedPort, why);
+        }
+    }
+
+    fn add_nodes(&mut self, service: &Service, has_commands: bool, is_built_in: bool) {
+        // A backup may ignore requests by design, but then only the primary answers. If several
+        // nodes answer, a silent node is therefore suspect.
+        let do_others_answer = service.nodes.have_several(Response::Refused);
+        for (node, responses) in service.nodes.missing().filter(|it| !service.closed.contains(it.0))
+        {
+            let Responses { after_heal, is_bound, .. } = *responses;
+            let is_expected = do_others_answer || is_bound || has_commands;
+            let condition = match after_heal {
+                Response::Silent if is_expected => {
+                    "answered before the last heal, and not after it"
+                }
+                Response::Refused => "served its clients before the last heal, and not after it",
+                _ => {
+                    self.untried.push(format!("an answer from {node}"));
+                    continue;
+                }
+            };
+            let is_blamed = is_bound && is_built_in && do_others_answer;
+            self.add(is_blamed, Some(node), UnresponsiveNode, format!("{node} {condition}"));
+        }
+    }
+
+    /// `is_dead`: no command was served after the last heal, although the wait was at least twice
+    /// the cluster's startup time.
+    fn add_commands(&mut self, service: &Service, kinds: &[Kind], is_dead: bool) {
+        for Kind { name, before_heal, after_heal, last_error, .. } in kinds {
+            let is_due = service.repeatable.contains(name) && before_heal.ok > 0;
+            match after_heal.failed {
+                _ if !is_due || service.served_again.contains(name) => {}
+                0 => self.untried.push(name.clone()),
+                // Do not blame the system, even if the command got no reply: the command may be a
+                // blocking read for which no data is left.
+                failed => self.doubt(format!(
+                    "{name} did not succeed in {} after the last heal ({last_error})",
+                    plural(failed, "invocation")
+                )),
+            }
+        }
+        if service.is_unanswered && !self.doubts.is_empty() {
+            self.doubt("no node answered a command".to_owned());
+        }
+
+        // A node with a closed port may be a standby that listens only when it is active. It is
+        // therefore not blamed while another node listens and no command fails.
+        let has_failed = kinds.iter().any(|it| it.after_heal.failed > 0);
+        let is_dead = is_dead && (has_failed || service.open_ports == 0);
+        self.add_closed(&service.closed, is_dead);
+
+        for name in service.stuck.difference(&service.served_again) {
+            if !service.repeatable.contains(name) {
+                self.untried.push(name.clone());
+            } else if !kinds
+                .iter()
+                .any(|it| it.name == *name && it.before_heal.ok > 0 && it.after_heal.failed > 0)
+            {
+                self.doubt(format!("{name} got no reply after the last heal"));
+            }
+        }
+
+        if !service.is_unanswered || self.doubts.is_empty() {
+            self.add_nodes(service, true, false);
+        }
+        for (name, Periods { before_heal, after_heal }) in service.history.clone() {
+            let last_error = "in the commands' history".to_owned();
+            let kind = Kind { name, before_heal, after_heal, last_error, ..Kind::default() };
+            self.add_operation(&kind, false);
+        }
+    }
+}
+
+/// The symptoms after the last heal.
+pub fn report(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) -> Report {
+    let mut symptoms = Vec::from_iter(unfinished_step(manifest));
+    let Some(recovery) = &manifest.recovery else {
+        let reason = "the run ended before the recovery phase";
+        return Report { symptoms, ..Check::new(LIVENESS, CheckVerdict::Skipped, reason).into() };
+    };
+    let waited_s = recovery.waited_ns as f64 / 1e9;
+
+    symptoms.extend(unmet(manifest, activity, recovery));
+    for (node, conditions) in &shortfall.blamed {
+        let (failures, unmet): (Vec<_>, Vec<_>) = conditions.iter().cloned().unzip();
+        let recovery = Recovery { unmet, ..recovery.clone() };
+        symptoms.push(stuck(manifest, activity, &recovery, node.as_ref(), &failures));
+    }
+    symptoms.extend(manifest.silences().filter_map(|it| silent(manifest, recovery, it)));
+
+    // Such an outage would explain every timeout, and nothing else may show that a node hangs.
+    let down = Vec::from_iter(manifest.internal.service.iter().flat_map(|it| &it.down));
+    let is_lost = manifest.internal.quorum.iter().any(|it| it.is_lost(&down));
+    if !recovery.unmet.is_empty() && (is_lost || manifest.is_refusing()) {
+        for node in manifest.deadlocked().filter(|it| !manifest.refusing().contains(it)) {
+            let reason = format!("{node} may hang");
+            let symptom = Symptom::unproven(manifest, Scope::Node(node.clone()), LIVENESS, reason);
+            symptoms.push(Symptom { needs_quorum: false, ..symptom });
+        }
+    }
+
+    for (node, doubts) in &shortfall.doubts {
+        let reason = format!("{}; the wait lasted {waited_s:.1} s", doubts.join("; "));
+        let scope = node.clone().map_or(Scope::Unknown, Scope::Node);
+        symptoms.push(Symptom::unproven(manifest, scope, LIVENESS, reason).with_advice(
+            "`whitewater logs` has the output of the nodes and the commands. Raise --recovery-limit \
+             for a slow system. A backup must answer requests, if only with an error. With test \
+             commands, a node that fails `commands.ready` is a violation.",
+        ));
+    }
+
+    let is_only_ready = manifest.internal.commands.is_some()
+        && manifest.internal.service.as_ref().is_none_or(|it| it.served_again.is_empty());
+    let what = if is_only_ready { "all nodes were ready" } else { "progress" };
+    let reason = format!("{what} {waited_s:.2} s after the last heal");
+    Report { symptoms, ..Check::new(LIVENESS, CheckVerdict::Valid, reason).into() }
+}
+
+/// The conditions that the coordinator awaited in vain. Those of single nodes come last.
+fn unmet(manifest: &Manifest, activity: &Activity, recovery: &Recovery) -> Vec<Symptom> {
+    let service = manifest.internal.service.clone().unwrap_or_else(|| Service {
+        lagging: compat::lagging_nodes(&recovery.unmet),
+        ..Service::default()
+    });
+    let first = recovery.unmet.len().saturating_sub(service.lagging.len());
+    let mut symptoms = Vec::new();
+    if first > 0 {
+        symptoms.push(stuck(manifest, activity, recovery, None, &service.unmet));
+    }
+
+    // Some systems answer `status` only with a quorum, but then no node does.
+    let silent_count = service.unmet.iter().filter(|it| **it == UnresponsiveNode).count();
+    let does_any_answer = manifest.internal.commands.is_none()
+        && silent_count + service.down.len() < manifest.nodes.len();
+
+    for (at, node) in (first..recovery.unmet.len()).zip(&service.lagging) {
+        let own = Recovery { unmet: vec![recovery.unmet[at].clone()], ..recovery.clone() };
+        let failures = service.unmet.get(at..=at).unwrap_or_default();
+        let mut symptom = stuck(manifest, activity, &own, Some(node), failures);
+        let is_own_fault = match failures {
+            [UnresponsiveNode] => does_any_answer,
+            // A leader that refuses requests still replicates.
+            _ => manifest.is_refusing() && !service.unmet.contains(&LivenessFailure::NoLeader),
+        };
+        symptom.needs_quorum = !(is_own_fault && symptom.is_proven);
+
+        if manifest.internal.commands.is_none() {
+            symptom.found.check.reason.insert_str(0, &format!("{node} made "));
+            if symptom.is_proven && first == 0 {
+                symptom.found = symptom.found.with_headline(&format!(
+                    "Lagging replica: after the last heal the cluster served clients, but by \
+                     `status` {node} did not catch up."
+                ));
+            }
+        }
+        symptoms.push(symptom);
+    }
+    symptoms
+}
+
+/// Requests that a node left unanswered until the end, if they were awaited for long enough.
+fn silent(manifest: &Manifest, recovery: &Recovery, silence: &Silence) -> Option<Symptom> {
+    let scope = Scope::Node(silence.node.clone());
+    // A single kind of request may block by design, so its silence decides nothing.
+    if let Some(kind) = &silence.kind {
+        silence.overdue_ns?;
+        return Some(Symptom::unproven(manifest, scope, LIVENESS, silence.to_string()).with_advice(
+            &format!("If the operation blocks by design, set `model.blocking = [{kind:?}]`. If it is only slow, raise --op-timeout."),
+        ));
+    }
+
+    // No request is repeated after a failed recovery, but the local reads go on.
+    let is_local = silence.local_ns.is_some();
+    let is_cut_short = !recovery.unmet.is_empty() && is_local && silence.proven_ns.is_some();
+    let waited_ns = silence.overdue_ns.or(is_cut_short.then_some(recovery.waited_ns))?;
+    let reason = format!(
+        "{silence}, although it was asked for {:.0} s after the last heal",
+        waited_ns as f64 / 1e9
+    );
+
+    let doubt = match Some(waited_ns / 2) < manifest.times.ready {
+        true => Some("that is less than twice the first startup time".to_owned()),
+        false => why_undecided(manifest, &later_wait(manifest, recovery, waited_ns)),
+    };
+    if let Some(why) = doubt {
+        let reason = format!("{reason}; but {why}");
+        let symptom = Symptom::unproven(manifest, scope, LIVENESS, reason);
+        return Some(Symptom { needs_quorum: !is_local, ..symptom });
+    }
+
+    let were_all_running = manifest.exits.iter().all(|it| Some(it.time) < manifest.times.healed_at);
+    let found =
+        hung(&silence.node, reason).with_details(json!({ WERE_ALL_RUNNING: were_all_running }));
+    Some(Symptom { needs_quorum: !is_local, ..Symptom::new(manifest, scope, found) })
+}
+
+fn unfinished_step(manifest: &Manifest) -> Option<Symptom> {
+    let UnfinishedStep { node, step, time, .. } =
+        manifest.internal.unfinished_step.as_ref().filter(|it| it.is_repeated)?;
+    let reason = format!(
+        "{node} did not finish its step {step}, at {:.3} s, in either of two runs of this seed",
+        *time as f64 / 1e9
+    );
+
+    let found = hung(node, reason).at(Some(node), Some(*time));
+    let symptom = Symptom::new(manifest, Scope::Node(node.clone()), found);
+    Some(Symptom { period: *time..=u64::MAX, needs_quorum: false, ..symptom })
+}
+
+fn hung(node: &NodeId, reason: String) -> Finding {
+    let anomaly = LivenessFailure::anomaly(&[UnresponsiveNode]);
+    let evidence = update!(Evidence { anomaly, nodes: vec![node.clone()], ..Evidence::default() });
+    Finding::of_anomaly(LIVENESS, reason, evidence)
+        .with_headline("Hung node: a node that answered before no longer does.")
+}
+
+/// The unmet conditions of a node, or of the cluster. They are one symptom, because each usually
+/// follows from those before it.
+fn stuck(
+    manifest: &Manifest,
+    activity: &Activity,
+    recovery: &Recovery,
+    node: Option<&NodeId>,
+    failures: &[LivenessFailure],
+) -> Symptom {
+    let (unmet, waited_s) = (recovery.unmet.join("; "), recovery.waited_ns as f64 / 1e9);
+    let timeouts = waited_s / (manifest.election_timeout_ms_max() as f64 / 1e3);
+    let what = format!(
+        "no progress within {waited_s:.1} s ({timeouts:.0} election timeouts) of the last heal"
+    );
+
+    // Nothing shows that such a cluster would have served without the faults.
+    let mut heuristics = manifest.scenario.heuristics.iter().flatten();
+    let never_served = activity.kinds.iter().all(|it| it.succeeded() == 0)
+        && heuristics.any(|it| it == Heuristic::EarlyStart.name());
+    let doubt = match never_served {
+        true => Some("the cluster never served, and faults preceded its first election (--heuristics no-early-start prevents that)".to_owned()),
+        false => why_undecided(manifest, recovery),
+    };
+    let probes = match manifest.scenario.mode {
+        Mode::Lockstep => "in virtual time".to_owned(),
+        _ => format!("{} probes of the host were on time", recovery.probes),
+    };
+    let reason = match &doubt {
+        None => format!("{what}: {unmet} ({probes}){}", errors(activity)),
+        Some(why) => format!("{what}, but {why}: {unmet}"),
+    };
+
+    let mut details = json!(recovery);
+    if manifest.internal.service.as_ref().is_some_and(|it| it.were_all_running) {
+        details[WERE_ALL_RUNNING] = true.into();
+    }
+    // An old run recorded only the sentences.
+    let anomaly = LivenessFailure::anomaly(failures).unwrap_or_else(|| {
+        compat::anomaly_name(&Check::new(LIVENESS, CheckVerdict::Violation, unmet))
+    });
+    let evidence = update!(Evidence {
+        anomaly: doubt.is_none().then_some(anomaly),
+        nodes: Vec::from_iter(node.cloned()),
+        to_do: advice(manifest, doubt.is_none()),
+        ..Evidence::default()
+    });
+
+    let scope = node.cloned().map_or(Scope::Cluster, Scope::Node);
+    let found = Finding::of_anomaly(LIVENESS, reason, evidence).with_details(details);
+    let healed_at = manifest.times.healed_at.unwrap_or(0);
+    Symptom {
+        period: healed_at..=healed_at.saturating_add(recovery.waited_ns),
+        is_proven: doubt.is_none(),
+        ..Symptom::new(manifest, scope, found)
+    }
+}
+
+fn advice(manifest: &Manifest, is_proven: bool) -> Option<String> {
+    if manifest.byzantine_leader.is_some() {
+        return Some(
+            "Let correct nodes answer clients themselves, or name other nodes with --byzantine."
+                .into(),
+        );
+    }
+
+    // A system with traces implements a protocol that recovers by itself.
+    let time = manifest.internal.majority_lost_at.filter(|_| is_proven && !manifest.traces)?;
+    Some(format!(
+        "The faults left no majority after {:.1} s. If the system then needs an operator by design, set `model.needs_majority = true`.",
+        time as f64 / 1e9
+    ))
+}
+
+/// A clause with the most frequent errors after the last heal, which help to tell causes apart.
+fn errors(activity: &Activity) -> String {
+    let mut counts = Vec::from_iter(&activity.errors_after_heal);
+    counts.sort_by_key(|(_, count)| u64::MAX - *count);
+    let quoted = counts.iter().take(QUOTED_MAX).map(|(error, count)| format!("{error} ({count})"));
+    match quoted.collect::<Vec<_>>().join(", ") {
+        quoted if quoted.is_empty() => quoted,
+        quoted => format!("; clients' errors: {quoted}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use cluster::manifest::Outcomes;
+    use cluster::testing::manifest;
+    use results::manifest::UnexpectedExit;
+
+    use super::*;
+
+    fn liveness(manifest: &Manifest) -> Check {
+        check(manifest, &Activity::default(), &Shortfall::default())
+    }
+
+    fn check(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) -> Check {
+        super::super::conclude(report(manifest, activity, shortfall)).store()
+    }
+
+    fn exit(excuse: Option<&str>) -> UnexpectedExit {
+        let (node, excuse) = (NodeId::new("n2"), excuse.map(str::to_owned));
+        UnexpectedExit {
+            time: 1,
+            node,
+            incarnation: 1,
+            status: String::new(),
+            excuse,
+            log_tail: Vec::new(),
+        }
+    }
+
+    fn recovery(unmet: &[&str], waited_s: u64, probes: u64, late_probes: u64) -> Recovery {
+        let unmet = unmet.iter().map(|&why| why.to_owned()).collect();
+        let limit_ns = 30_000_000_000;
+        let waited_ns = waited_s * 1_000_000_000;
+        Recovery { waited_ns, limit_ns, unmet, probes, late_probes }
+    }
+
+    #[test]
+    fn a_lack_of_progress_is_a_violation_only_on_a_responsive_host() {
+        use CheckVerdict::{Skipped, Unknown, Valid, Violation};
+        assert_eq!(liveness(&manifest()).verdict, Skipped);
+        let stuck: &[&str] = &["no node reports being the leader"];
+        for (recovery, verdict, why) in [
+            (recovery(&[], 2, 0, 0), Valid, "progress 2.00 s"),
+            (recovery(stuck, 30, 600, 0), Violation, "no node reports"),
+            // Up to 5% of the probes may be late.
+            (recovery(stuck, 30, 600, 30), Violation, "no node reports"),
+            (recovery(stuck, 30, 600, 31), Unknown, "31 of 600 probes"),
+            (recovery(stuck, 30, 19, 0), Unknown, "0 of 19 probes"),
+            (recovery(stuck, 30, 0, 0), Unknown, "0 of 0 probes"),
+            // Twenty maximum election timeouts are 12 s.
+            (recovery(stuck, 12, 600, 0), Violation, "no node reports"),
+            (recovery(stuck, 11, 600, 0), Unknown, "12.0 s"),
+        ] {
+            let manifest = update!(Manifest { recovery: Some(recovery.clone()), ..manifest() });
+            let check = liveness(&manifest);
+            assert_eq!(check.verdict, verdict, "{recovery:?}");
+            assert!(check.reason.contains(why), "{}", check.reason);
+        }
+    }
+
+    #[test]
+    fn a_lagging_replica_is_distinguished_from_an_outage() {
+        let check = |unmet: &[&str]| {
+            liveness(&update!(Manifest {
+                recovery: Some(recovery(unmet, 30, 600, 0)),
+                ..manifest()
+            }))
+        };
+        let lags = "n3 has applied up to 39, but 40 was committed before the last heal";
+        let one = check(&[lags]);
+        assert!(one.headline().unwrap().contains("n3 did not catch up"), "{one:?}");
+        assert!(one.detail().starts_with("n3 made no progress within"), "{one:?}");
+        let two = check(&["n2 does not answer `status`", lags]);
+        let nodes = two.findings().into_iter().flat_map(|it| Evidence::of(&it).nodes);
+        assert_eq!(Vec::from_iter(nodes), ["n2", "n3"].map(NodeId::new));
+        let all = check(&["no node reports being the leader", lags]);
+        assert!(all.reason.starts_with("no progress within"), "{all:?}");
+    }
+
+    #[test]
+    fn recorded_failures_name_the_anomaly_as_the_sentences_of_an_old_run_do() {
+        use LivenessFailure::{
+            LaggingReplica, Membership, NoLeader, NoProgress, UnansweredOperation,
+        };
+        let all = [
+            (UnresponsiveNode, "n2 does not answer `status`"),
+            (LaggingReplica, "n3 has applied up to 39"),
+            (UnansweredOperation, "none of 3 operations `read` was answered"),
+            (Membership, "the full membership could not be restored"),
+            (NoProgress, "0 operations were served"),
+            (NoLeader, "no node reports being the leader"),
+        ];
+        for count in 1..=all.len() {
+            let (unmet, sentences): (Vec<_>, Vec<_>) = all[..count].iter().copied().unzip();
+            let mut manifest = manifest();
+            manifest.recovery = Some(recovery(&sentences, 30, 600, 0));
+            let of_old_run = compat::anomaly_name(&liveness(&manifest));
+            let lagging = compat::lagging_nodes(&manifest.recovery.as_ref().unwrap().unmet);
+            manifest.internal.service = Some(Service { unmet, lagging, ..Service::default() });
+            assert_eq!(Evidence::of(&liveness(&manifest)).anomaly, Some(of_old_run));
+        }
+    }
+
+    #[test]
+    fn the_minimum_wait_uses_the_actual_election_timeout() {
+        let recovery = Some(recovery(&["no node reports being the leader"], 30, 600, 0));
+        let mut manifest = update!(Manifest { recovery, ..manifest() });
+        manifest.real_election_timeout_ms_max = Some(2_000);
+        let check = liveness(&manifest);
+        assert_eq!(check.verdict, CheckVerdict::Unknown);
+        assert!(check.reason.contains("40.0 s"), "{}", check.reason);
+        manifest.real_election_timeout_ms_max = Some(1_500);
+        assert_eq!(liveness(&manifest).verdict, CheckVerdict::Violation);
+    }
+
+    #[test]
+    fn an_excused_exit_leaves_liveness_undecided() {
+        let recovery = Some(recovery(&["nothing was served"], 30, 600, 0));
+        let excused = vec![exit(Some("out of memory"))];
+        let manifest = update!(Manifest { recovery, exits: excused, ..manifest() });
+        assert_eq!(liveness(&manifest).verdict, CheckVerdict::Unknown);
+        let manifest = update!(Manifest { exits: vec![exit(None)], ..manifest });
+        assert_eq!(liveness(&manifest).verdict, CheckVerdict::Violation);
+    }
+
+    #[test]
+    fn a_byzantine_leader_leaves_liveness_undecided() {
+        let mut manifest = manifest();
+        manifest.recovery = Some(recovery(&["nothing was served"], 30, 600, 0));
+        manifest.byzantine_leader = Some(NodeId::new("n2"));
+        let check = liveness(&manifest);
+        assert_eq!(check.verdict, CheckVerdict::Unknown);
+        assert!(check.reason.contains("the leader n2"), "{}", check.reason);
+    }
+
+    #[test]
+    fn a_long_operation_timeout_leaves_liveness_undecided() {
+        let mut manifest = manifest();
+        manifest.recovery = Some(recovery(&["nothing was served"], 30, 600, 0));
+        manifest.scenario.op_timeout.0 = Duration::from_secs(20);
+        assert_eq!(liveness(&manifest).verdict, CheckVerdict::Unknown);
+    }
+
+    /// The verdict if the kind `write` succeeded before the last heal, and then failed this often.
+    fn after_failures(manifest: &Manifest, failed: u64) -> CheckVerdict {
+        let [before_heal, after_heal] =
+            [(9, 0), (0, failed)].map(|(ok, failed)| Outcomes { ok, observed: 0, failed });
+        let kind = Kind { name: "write".into(), before_heal, after_heal, ..Kind::default() };
+        let activity = Activity { kinds: vec![kind], ..Activity::default() };
+        let check = check(manifest, &activity, &Shortfall::of(manifest, &activity, true));
+        if check.verdict == CheckVerdict::Violation {
+            let stored = Check::new(LIVENESS, check.verdict, check.reason.clone());
+            assert_eq!(Evidence::of(&check).anomaly, Some(compat::anomaly_name(&stored)));
+        }
+        check.verdict
+    }
+
+    #[test]
+    fn refusals_blame_the_system_only_if_they_are_many_and_the_workload_is_built_in() {
+        use CheckVerdict::{Unknown, Valid, Violation};
+        let mut manifest =
+            update!(Manifest { recovery: Some(recovery(&[], 30, 600, 0)), ..manifest() });
+        assert_eq!(after_failures(&manifest, 20), Valid, "an old run keeps its rule");
+        manifest.internal.service = Some(Service::default());
+        assert_eq!([2, 3, 20].map(|it| after_failures(&manifest, it)), [Valid, Unknown, Violation]);
+        manifest.scenario.workload = "tickets.toml".into();
+        assert_eq!(after_failures(&manifest, 20), Unknown);
+    }
+
+    #[test]
+    fn failing_commands_blame_only_ports_that_stay_closed_for_longer_than_a_start() {
+        use CheckVerdict::{Unknown, Valid, Violation};
+        let verdict = |start_s: u64, change: fn(&mut Service)| {
+            let mut manifest =
+                update!(Manifest { recovery: Some(recovery(&[], 30, 600, 0)), ..manifest() });
+            let mut service = Service { repeatable: ["write".into()].into(), ..Service::default() };
+            change(&mut service);
+            manifest.times.ready = Some(start_s * 1_000_000_000);
+            (manifest.internal.service, manifest.internal.commands) =
+                (Some(service), Some(Default::default()));
+            after_failures(&manifest, 5)
+        };
+        fn served(service: &mut Service) -> &mut Service {
+            service.served_again.insert("write".into());
+            service
+        }
+        assert_eq!(verdict(1, |it| _ = served(it)), Valid);
+        assert_eq!(verdict(1, |_| {}), Unknown);
+        assert_eq!(
+            [1, 16].map(|start_s| verdict(start_s, |it| it.closed.push("n1".into()))),
+            [Violation, Unknown]
+        );
+        assert_eq!(verdict(1, |it| it.is_unanswered = true), Unknown);
+        assert_eq!(verdict(1, |it| served(it).closed.push("n1".into())), Unknown);
+        assert_eq!(verdict(1, |it| served(it).is_late = true), Unknown);
+    }
+}

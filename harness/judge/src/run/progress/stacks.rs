@@ -1,0 +1,209 @@
+//! Gives each symptom its node, its onset, and the stack that refines its signature.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+use cluster::manifest::{LivenessFailure, Manifest, Stack};
+use cluster::words::{plural, truncate};
+use protocol::NodeId;
+use results::Check;
+use tracer::hang::{Frame, Obstacle};
+
+use super::liveness::LIVENESS;
+use super::{Crashes, Scope, Symptom};
+use crate::finding::Finding;
+use crate::signature::Signature;
+
+const STACKS_SHOWN: usize = 8;
+const FUNCTION_CHARS: usize = 120;
+/// The refinement of a hang without a stack. The anomaly alone would match every refinement.
+const NO_STACK: &str = "no stack";
+
+pub(super) fn refine(manifest: &Manifest, crashes: &Crashes<'_>, symptoms: &mut [&mut Symptom]) {
+    let suspects = Vec::from_iter(symptoms.iter().filter_map(|it| it.node().cloned()));
+    let mut silent = Vec::from_iter(manifest.silences().filter(|it| it.kind.is_none()));
+    silent.sort_by_key(|it| it.since_ns);
+
+    // The stacks are from the end of the run.
+    for symptom in symptoms.iter_mut().filter(|it| !matches!(it.scope, Scope::Majority(_))) {
+        let own = symptom.node().cloned();
+        let is_outage = own.is_none() && !symptom.is_refusal() && !manifest.is_refusing();
+
+        // The cause may be on another node, but not on one whose stack has a symptom of its own.
+        let mut stacks = relevant(manifest, if is_outage { &suspects } else { own.as_slice() });
+        stacks.retain(|it| {
+            let is_unclaimed = symptom.needs_quorum && !suspects.contains(&it.node);
+            is_outage || is_unclaimed || Some(&it.node) == own.as_ref()
+        });
+        let cause = add_stacks(&mut symptom.found, &stacks);
+        if !symptom.is_proven {
+            continue;
+        }
+
+        // Without a stack, the node that fell silent first is the best guess.
+        let node = cause.map(|it| &it.node).or(own.as_ref());
+        let silence = silent.iter().find(|it| node.map_or(is_outage, |node| it.node == *node));
+        let found = &mut symptom.found;
+        if let Some(silence) = silence {
+            found.evidence.onset_ns = Some(silence.noticed_ns);
+            if !found.check.reason.contains(&silence.to_string()) {
+                found.check.reason += &format!("; {silence}");
+            }
+        }
+        // `debug` stops on the first node, at the onset.
+        if let Some(node) = node {
+            found.evidence.nodes.retain(|it| it != node);
+            found.evidence.nodes.insert(0, node.clone());
+            found.nodes.insert(node.clone());
+        }
+
+        if let Some(stack) = cause.filter(|it| !it.frames.is_empty()) {
+            name_function(manifest, symptom, stack, is_outage);
+        } else {
+            let is_hang = silence.is_some_and(|it| it.local_ns.is_some());
+            let culprit = node.or(silence.filter(|_| is_hang).map(|it| &it.node));
+            symptom.culprits.extend(culprit.cloned());
+            name_circumstance(manifest, symptom, !crashes.during(&symptom.period).is_empty());
+        }
+    }
+}
+
+/// Threads that wait for one lock are one hang, whichever request noticed it. So the signature does
+/// not depend on their order, and a pattern may name any of them.
+fn name_function(manifest: &Manifest, symptom: &mut Symptom, cause: &Stack, is_outage: bool) {
+    let all = manifest.internal.stacks.iter().filter(|it| !it.frames.is_empty());
+    let shares_lock =
+        |it: &&Stack| it.node == cause.node && it.lock.is_some() && it.lock == cause.lock;
+    let mut waiters = Vec::from_iter(all.clone().filter(shares_lock).chain([cause]));
+    // A thread that holds a lock and waits for another tends to be deeper in the product.
+    waiters.sort_by_cached_key(|it| (Reverse(it.frames.len()), place(it)));
+    let places = BTreeSet::from_iter(waiters.iter().map(|it| place(it)));
+
+    let found = &mut symptom.found;
+    let released = refined(found, &place(cause));
+    if is_outage {
+        let alike = all.filter(|it| it.obstacle == cause.obstacle && places.contains(&place(it)));
+        symptom.culprits.extend(alike.map(|it| it.node.clone()));
+        if cause.obstacle == Obstacle::Lock {
+            found.evidence.anomaly = LivenessFailure::anomaly(&[LivenessFailure::NoProgress]);
+        }
+    }
+
+    let mut aliases = BTreeSet::from_iter(places.iter().map(|it| refined(found, it)));
+    aliases.insert(released);
+    set_refinement(found, &place(waiters[0]));
+    found.aliases = aliases.into_iter().filter(|it| *it != found.signature).collect();
+}
+
+/// Keeps the failures without a stack apart from each other, and from those with one.
+fn name_circumstance(manifest: &Manifest, symptom: &mut Symptom, is_node_down: bool) {
+    let is_outage = symptom.scope == Scope::Cluster;
+    let is_traced = manifest.virtual_unix_ns.is_some();
+    let found = &mut symptom.found;
+
+    let refinement = if is_outage && !symptom.culprits.is_empty() {
+        "unresponsive node"
+    } else if is_outage && is_node_down {
+        found.evidence.to_do.get_or_insert_with(|| {
+            "A crashed node was down. If the system needs that node, lower `model.tolerates`."
+                .into()
+        });
+        "node down"
+    } else if is_traced || found.check.name == LIVENESS && !symptom.needs_quorum {
+        NO_STACK
+    } else {
+        // The same failure has this signature under the tracer.
+        return found.aliases.push(refined(found, NO_STACK));
+    };
+    found.aliases.push(found.signature.clone());
+    set_refinement(found, refinement);
+}
+
+fn refined(found: &Finding, refinement: &str) -> Signature {
+    let anomaly = found.evidence.anomaly.as_deref().unwrap_or(found.signature.anomaly());
+    Signature::of_anomaly(&found.check.name, anomaly, Some(refinement))
+}
+
+fn set_refinement(found: &mut Finding, refinement: &str) {
+    found.signature = refined(found, refinement);
+    found.evidence.circumstance = Some(refinement.to_owned());
+}
+
+fn place(stack: &Stack) -> String {
+    format!("in {}", stack.frames.first().map(short_name).unwrap_or_default())
+}
+
+/// Says where a run that was stopped had been computing. In its single sample, a wait proves nothing.
+pub fn explain_stop(manifest: &Manifest, completed: &mut Check) {
+    let mut stacks = relevant(manifest, &[]);
+    stacks.retain(|it| it.obstacle <= Obstacle::Spin);
+    let Some(first) = stacks.first() else { return };
+
+    completed.reason += &format!("; {}", describe(first, 1));
+    completed.add_evidence(|it| {
+        it.events = stacks.iter().take(STACKS_SHOWN).map(|it| describe(it, usize::MAX)).collect();
+        it.circumstance = (!first.frames.is_empty()).then(|| place(first));
+    });
+}
+
+/// The stacks in the order in which they may explain the silence of these nodes.
+fn relevant<'a>(manifest: &'a Manifest, nodes: &[NodeId]) -> Vec<&'a Stack> {
+    // A thread that spins on every node may poll by design.
+    let spins_everywhere = |own: &Stack| {
+        let function = |it: &Stack| it.frames.first().map(short_name);
+        let alike = manifest
+            .internal
+            .stacks
+            .iter()
+            .filter(|it| it.obstacle == Obstacle::Spin && function(it) == function(own));
+        own.obstacle == Obstacle::Spin && alike.count() >= manifest.nodes.len().max(2)
+    };
+
+    let mut all = Vec::from_iter(&manifest.internal.stacks);
+    all.sort_by_key(|it| {
+        let (is_endless, is_send) =
+            (it.obstacle == Obstacle::EndlessLoop, it.obstacle == Obstacle::Send);
+        (
+            !is_endless,
+            is_send,
+            spins_everywhere(it),
+            !nodes.contains(&it.node),
+            it.frames.is_empty(),
+            it.obstacle,
+        )
+    });
+    all
+}
+
+/// Returns the likeliest cause. A goroutine may wait to send by design, so it is only listed.
+fn add_stacks<'a>(found: &mut Finding, stacks: &[&'a Stack]) -> Option<&'a Stack> {
+    let first = *stacks.first()?;
+    let shown = stacks.iter().take(STACKS_SHOWN);
+    found.evidence.events = shown.map(|stack| describe(stack, usize::MAX)).collect();
+    found.check.reason += &format!("; {}", describe(first, 1));
+    (first.obstacle != Obstacle::Send).then_some(first)
+}
+
+fn describe(stack: &Stack, frames_max: usize) -> String {
+    let tasks = plural(stack.count, if stack.are_goroutines { "goroutine" } else { "thread" });
+    let state = match stack.obstacle {
+        Obstacle::EndlessLoop => "computing",
+        Obstacle::Spin => "spinning",
+        Obstacle::Lock => "waiting for a lock",
+        Obstacle::Send => "waiting to send on a channel",
+    };
+
+    let place = |frame: &Frame| match frame.file.rsplit('/').next().unwrap_or_default() {
+        "" => short_name(frame),
+        file => format!("{} ({}:{})", short_name(frame), results::shown(file.as_ref()), frame.line),
+    };
+    let places = Vec::from_iter(stack.frames.iter().take(frames_max).map(place)).join(", from ");
+    let places = if places.is_empty() { "code without the product's symbols" } else { &places };
+    format!("{} has {tasks} {state} in {places}", stack.node)
+}
+
+/// A name without Go's import path and pointer receiver. In a signature, `*` would be a wildcard.
+fn short_name(frame: &Frame) -> String {
+    let name = frame.function.rsplit('/').next().unwrap_or_default();
+    truncate(&name.replace(|it| "(*)".contains(it) || results::is_control(it), ""), FUNCTION_CHARS)
+}

@@ -1,0 +1,278 @@
+//! The invariants, judged on the nodes' traces.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read as _;
+use std::time::Duration;
+
+use checker::families::raft;
+use checker::invariants::{Invariant, Timing, Witness};
+use cluster::manifest::Manifest;
+use cluster::observe::library;
+use cluster::observe::state_text::without_colours;
+use protocol::state::StateLine;
+use results::evidence::{Basis, Evidence};
+use results::observers::Observed;
+use results::trace_file::GroupFinding;
+use results::{BudgetLimits, Check, CheckVerdict, RunDir, RunVerdict, trace_file};
+use serde::{Deserialize as _, Serialize};
+use serde_json::{Value as Json, json};
+
+use super::activity::Activity;
+use super::family;
+use super::integrity::FileDamage;
+use super::samples;
+use super::violations::{examined, finding, unviolated};
+use crate::finding::{Checked, Findings};
+use crate::watch::Watch;
+
+/// The invariants get this multiple of the time budget. Their cost is linear in the traces, so a
+/// long run needs more time. The limit only serves to guarantee termination.
+const BUDGET_FACTOR: u32 = 10;
+
+/// This much of a log is searched for lines that no observer reads.
+const LOG_START_BYTES: u64 = 256 << 10;
+
+/// A check for each invariant of the system's family, and timing statistics (null if the traces
+/// have none). `at_once` runs are judged concurrently.
+pub fn check(
+    run: &RunDir,
+    manifest: &Manifest,
+    activity: &Activity,
+    damage: &FileDamage,
+    limits: BudgetLimits,
+    at_once: usize,
+) -> (Vec<Checked>, Json) {
+    let mut measured = Json::Null;
+    let limits = BudgetLimits { time: limits.time.saturating_mul(BUDGET_FACTOR), ..limits };
+    let watch = || {
+        let watch = Watch::start(limits, at_once);
+        move || watch.should_stop()
+    };
+
+    let family = trace_file::family_of(manifest);
+    let is_raft = family == Some(&raft::FAMILY);
+    let own = family
+        .filter(|_| !is_raft)
+        .and_then(|it| family::checks(run, manifest, activity, it, &watch()));
+    if let Some(mut checks) = own {
+        checks.extend(observers(run, manifest).map(Checked::from));
+        let limits = Observed::read(run, manifest).ok().flatten().unwrap_or_default().not_covered;
+        let limits = limits.iter().map(|(check, limit)| format!("{check}: {limit}"));
+        checks.extend(Check::not_covered(&limits.collect::<Vec<_>>()).map(Checked::from));
+        return (checks, measured);
+    }
+
+    let mut not_covered = Vec::new();
+    let judged = trace_file::assess(run, manifest, &watch()).and_then(|assessed| {
+        measured = assessed.timing.map_or(Json::Null, |timing| timing_stats(&timing, manifest));
+
+        not_covered = assessed.not_covered;
+        not_covered.extend(activity.untraced_writes(&assessed.last_events));
+        of_groups(run, manifest, &assessed.findings, assessed.others, &watch())
+    });
+
+    let mut checks: Vec<Checked> = match judged {
+        Ok(checks) => checks,
+        // An unreadable trace leaves every invariant undecided.
+        Err(error) => Invariant::ALL
+            .iter()
+            .map(|invariant| {
+                Check::new(invariant.name(), CheckVerdict::Unknown, error.to_string()).into()
+            })
+            .collect(),
+    };
+
+    samples::add(run, manifest, damage, &mut checks);
+    let is_undecided = |check: &&mut Checked| check.verdict == CheckVerdict::Unknown;
+    for check in checks.iter_mut().filter(is_undecided).filter(|_| !manifest.byzantine.is_empty()) {
+        let to_do = "With Byzantine nodes, Raft's invariants can fail but not pass. Try more \
+                     seeds, or --no-trace to check only the history.";
+        check.add_evidence(|it| it.to_do = Some(to_do.to_owned()));
+    }
+
+    if Observed::read(run, manifest).ok().flatten().is_some_and(|it| it.from_states) {
+        checks.iter_mut().for_each(advise_on_states);
+    } else if checks.iter().all(|it| it.verdict == CheckVerdict::Skipped) {
+        not_covered.extend(unobserved_lines(run, manifest));
+    }
+
+    if is_raft {
+        checks.extend(family::shared_by_raft(run, manifest, &checks, &watch()));
+    }
+    checks.extend(observers(run, manifest).map(Checked::from));
+    checks.extend(Check::not_covered(&not_covered).map(Checked::from));
+    (checks, measured)
+}
+
+/// Names the mistakes of a wrapper that would give the same result.
+fn advise_on_states(check: &mut Checked) {
+    let compares_logs = [Invariant::LogMatching, Invariant::StateMachineSafety]
+        .iter()
+        .any(|it| it.name() == check.name);
+    let to_do = match check.verdict {
+        CheckVerdict::Unknown => {
+            "Compare the state lines in the nodes' logs with PROTOCOL.md, and check that each change is printed before the messages that depend on it."
+        }
+        CheckVerdict::Violation if compares_logs => {
+            "If the state lines list only changed entries, confirm this with the whole log in each line."
+        }
+        _ => return,
+    };
+    check.add_evidence(|it| _ = it.to_do.get_or_insert(to_do.to_owned()));
+}
+
+/// The lines at the start of a node's log that an observer could read, and its setting.
+fn unobserved_lines(run: &RunDir, manifest: &Manifest) -> Option<String> {
+    let mut start = Vec::new();
+    let node = manifest.nodes.first().filter(|_| manifest.scenario.trace)?;
+    std::fs::File::open(run.node_log(node))
+        .ok()?
+        .take(LOG_START_BYTES)
+        .read_to_end(&mut start)
+        .ok()?;
+
+    let start = String::from_utf8_lossy(&start);
+    if StateLine::is_in(&start) {
+        return Some("the nodes' state lines, which need `observer.state_lines = true`".to_owned());
+    }
+    let library = without_colours(&start)
+        .lines()
+        .find_map(library::recognise)
+        .filter(|_| !manifest.observed)?;
+    Some(format!(
+        "the elections in the nodes' logs, which need `observer.library = \"{}\"`",
+        library.name()
+    ))
+}
+
+/// The stat that names the properties of the system's protocol that were not checked.
+pub const UNCHECKED: &str = "unchecked_properties";
+
+/// The protocol properties among `checks` that were skipped; `None` if the system is not known to
+/// run a protocol. A product of the family `none` is assumed to run Raft if any invariant was
+/// judged on traces or on `status` samples.
+pub fn unchecked(checks: &[Checked], manifest: &Manifest) -> Option<Vec<String>> {
+    let family = trace_file::family_of(manifest);
+    let is_invariant = |check: &&Checked| Invariant::ALL.iter().any(|it| it.name() == check.name);
+    let is_skipped = |check: &&Checked| check.verdict == CheckVerdict::Skipped;
+    let is_judged =
+        |check: &Checked| !is_skipped(&check) || Evidence::of(check).basis == Some(Basis::Sampled);
+    if family.is_none() && !checks.iter().filter(is_invariant).any(is_judged) {
+        return None;
+    }
+    // The shared properties of a Raft run follow from its invariants.
+    let own = family.filter(|family| **family != raft::FAMILY);
+    let is_property = |check: &&Checked| {
+        is_invariant(check) || own.is_some_and(|it| it.properties().any(|it| it.name == check.name))
+    };
+    Some(checks.iter().filter(is_property).filter(is_skipped).map(|it| it.name.clone()).collect())
+}
+
+/// The stat `UNCHECKED` of a verdict.
+pub fn unchecked_in(verdict: &RunVerdict) -> Option<BTreeSet<String>> {
+    BTreeSet::deserialize(verdict.stats.get(UNCHECKED)?).ok()
+}
+
+/// Intersects the properties that all earlier runs left unchecked with those of another run.
+pub fn keep_unchecked(all: &mut Option<BTreeSet<String>>, run: Option<BTreeSet<String>>) {
+    match (all.as_mut(), run) {
+        (Some(all), Some(run)) => all.retain(|name| run.contains(name)),
+        (None, run) => *all = run,
+        (Some(_), None) => {}
+    }
+}
+
+/// Lists unchecked properties, Raft's in the order of the paper; `None` if there are none.
+pub fn unchecked_text(names: &BTreeSet<String>) -> Option<String> {
+    let mut names = Vec::from_iter(names.iter().map(String::as_str));
+    names.sort_by_key(|name| Invariant::ALL.iter().position(|it| it.name() == *name));
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+/// The evidence of `observers`.
+#[derive(Serialize)]
+struct ObserverDetails {
+    unmatched: Vec<String>,
+    groups: Vec<String>,
+}
+
+/// `observers`: the observers covered the whole run. `None` if it had none.
+fn observers(run: &RunDir, manifest: &Manifest) -> Option<Check> {
+    let check = |verdict, reason: String| Check::new("observers", verdict, reason);
+    let observed = match Observed::read(run, manifest) {
+        Ok(observed) => observed?,
+        Err(error) => return Some(check(CheckVerdict::Unknown, error.to_string())),
+    };
+    let unmatched = observed.patterns.iter().filter(|it| observed.complete && it.matches == 0);
+    let unmatched: Vec<String> =
+        unmatched.map(|it| format!("`{}` ({})", it.event, it.pattern)).collect();
+    let check = match observed.gap() {
+        Some(gap) => check(CheckVerdict::Unknown, gap),
+        None if unmatched.is_empty() => check(CheckVerdict::Valid, String::new()),
+        None => check(
+            CheckVerdict::Valid,
+            format!("patterns that never matched: {}", unmatched.join(", ")),
+        ),
+    };
+    Some(check.with_evidence(json!(ObserverDetails { unmatched, groups: observed.groups })))
+}
+
+/// A check for each of `results`, with the violations of all groups.
+fn of_groups(
+    run: &RunDir,
+    manifest: &Manifest,
+    results: &[GroupFinding],
+    others: Vec<GroupFinding>,
+    should_stop: &dyn Fn() -> bool,
+) -> Result<Vec<Checked>, results::Error> {
+    let mut violated = Vec::from_iter(results.iter().filter(|it| it.violation.is_some()).cloned());
+    if !others.is_empty() {
+        // Only clocks order the violations of different groups and nodes.
+        violated.extend(others);
+        violated.sort_by_cached_key(|it| evidence(it, &[]).last_time(run).unwrap_or(u64::MAX));
+    }
+
+    // A story needs another pass over its group's traces, so each rule gets only one.
+    let rule =
+        |it: &GroupFinding| (it.finding.invariant, it.violation.as_ref().map(|it| it.anomaly));
+    let mut rules = BTreeSet::new();
+    let firsts = Vec::from_iter(violated.iter().filter(|it| rules.insert(rule(it))).cloned());
+    let stories = GroupFinding::stories(&firsts, run, manifest, should_stop)?;
+    let mut stories = BTreeMap::from_iter(firsts.iter().map(rule).zip(stories));
+
+    let mut checks = Vec::new();
+    for GroupFinding { finding: result, extent, .. } in results {
+        let (name, mut all) = (result.invariant.name(), Vec::new());
+        for found in violated.iter().filter(|it| it.finding.invariant == result.invariant) {
+            let evidence = evidence(found, &stories.remove(&rule(found)).unwrap_or_default());
+            all.extend(found.violation.as_ref().map(|it| finding(name, it, evidence)));
+        }
+
+        let check = Findings { all, examined: examined(*extent) }.violated();
+        checks.push(check.unwrap_or_else(|| unviolated(name, &result.outcome).into()));
+    }
+    Ok(checks)
+}
+
+fn evidence(found: &GroupFinding, story: &[Witness]) -> Evidence {
+    let events = found.violation.as_ref().map_or(&[][..], |it| &it.events);
+    let mut evidence = Evidence::of_events(events, story);
+    (evidence.group_index, evidence.group) = found.group.clone().unzip();
+    evidence
+}
+
+/// Statistics for Raft's timing requirement (section 5.6 of the paper): broadcast time ≪ election
+/// timeout ≪ MTBF. They are not judged.
+fn timing_stats(timing: &Timing, manifest: &Manifest) -> Json {
+    let millis = |duration: Duration| (duration.as_secs_f64() * 1e6).round() / 1e3;
+    let configured = &manifest.scenario.timing;
+    json!({
+        "broadcasts": timing.broadcasts,
+        "broadcast_ms_p50": millis(timing.broadcast_p50),
+        "broadcast_ms_p99": millis(timing.broadcast_p99),
+        "election_timeout_ms_min": configured.election_timeout_ms_min,
+        "election_timeout_ms_max": configured.election_timeout_ms_max,
+        "leaderships": timing.leaderships,
+        "leadership_ms_mean": millis(timing.leadership_mean),
+    })
+}

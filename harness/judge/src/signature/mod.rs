@@ -1,0 +1,341 @@
+//! Failure signatures: the cause of a finding, without run-specific details.
+//!
+//! A signature is `CHECK: CAUSE`. The cause is a message without its numbers (`text`), or the name
+//! of an anomaly. A crash has the signature `crash: MESSAGE`, whether it was seen as an
+//! exit, as a line of the log, or both. As a pattern, `CHECK` alone matches every cause, an anomaly
+//! alone matches each of its circumstances, and `*` any text.
+//!
+//! Soak groups, known failures, `score`, `shrink`, `[expect]` and `replay` all compare failures
+//! with [`Signature::matches`]. Users' files contain signatures, so anomaly names are stable.
+
+pub(super) mod text;
+
+use std::fmt;
+
+use checker::invariants::Invariant;
+use checker::transactions::Isolation;
+use cluster::host::crash_log;
+use cluster::manifest::{Crash, OMITTED};
+use cluster::secrets::seen;
+use serde::{Deserialize, Serialize};
+
+use super::run::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
+use super::{ASSERTIONS, AVAILABILITY, COMMANDS, CheckerChoice, LIVENESS, REGRESSION, REPLICAS};
+pub use cluster::host::crash_log::RACE;
+
+/// The check name in the signature of a crash, which `unexpected-exit` or `log-alarms` reports.
+const CRASH: &str = "crash";
+
+/// The name of an anomaly that its check does not classify.
+pub const OTHER: &str = "other";
+
+/// The anomaly of a replica that stays unavailable.
+pub const UNANSWERED: &str = "unanswered";
+
+/// The check names under which a soak reports exceeded performance limits.
+pub const THRESHOLDS: [&str; 3] = ["outage", "latency", "throughput"];
+
+/// The built-in checks that `is_built_in` cannot look up in another list.
+const CHECKS: &[&str] = &[
+    "linearizable",
+    LIVENESS,
+    ASSERTIONS,
+    AVAILABILITY,
+    COMMANDS,
+    "confidentiality",
+    "durability",
+    "staleness",
+    REPLICAS,
+    LOG_ALARMS,
+    "node-contract",
+    "ok-fraction",
+    "outside-files",
+    UNEXPECTED_EXIT,
+    "completed",
+    "upgrade",
+    "vacuity",
+    REGRESSION,
+];
+
+/// Whether a run can have a built-in check of this name.
+pub fn is_built_in(name: &str) -> bool {
+    CHECKS.contains(&name)
+        || name == CheckerChoice::Revisioned.name()
+        || THRESHOLDS.contains(&name)
+        || is_property(name)
+        || is_level(name)
+        || matches!(name.parse(), Ok(CheckerChoice::Workload(_) | CheckerChoice::Stream))
+}
+
+fn is_property(name: &str) -> bool {
+    Invariant::ALL.iter().any(|invariant| invariant.name() == name)
+        || checker::families::ALL.iter().flat_map(|it| it.properties()).any(|it| it.name == name)
+}
+
+fn is_level(name: &str) -> bool {
+    name.parse::<Isolation>().is_ok_and(|level| level.name() == name)
+}
+
+/// The signature of a finding, or a pattern of signatures.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(from = "String", into = "String")]
+pub struct Signature {
+    check: String,
+    /// Empty for a check with one kind of finding, and in a pattern that matches every cause.
+    cause: String,
+}
+
+impl Signature {
+    pub fn new(check: &str, cause: impl Into<String>) -> Signature {
+        Signature { check: check.to_owned(), cause: cause.into() }
+    }
+
+    /// `CHECK: ANOMALY (REFINEMENT)`. A check with one kind of finding has an empty anomaly.
+    pub(super) fn of_anomaly(check: &str, anomaly: &str, refinement: Option<&str>) -> Signature {
+        match refinement {
+            Some(it) => Signature::new(check, format!("{anomaly} ({it})").trim_start()),
+            None => Signature::new(check, anomaly),
+        }
+    }
+
+    /// Reads the signature of a stored finding, which is already normalised.
+    pub fn stored(text: &str) -> Signature {
+        let (check, cause) = text.split_once(": ").unwrap_or((text, ""));
+        Signature::new(check, cause)
+    }
+
+    /// The signature that an exit's status and log give.
+    pub(super) fn of_exit(status: &str, log: &[String]) -> Signature {
+        let status = status.replace(" (core dumped)", "");
+        let plain = || crash_log::identify_plain(log, status.starts_with("exit code"));
+        let message = crash_log::identify(log).or_else(plain);
+        let cause = message.map(|it| text::of(&it)).filter(|it| !it.is_empty());
+        Signature::new(CRASH, cause.unwrap_or_else(|| text::of(&status)))
+    }
+
+    /// The signature of a crash that the tracer saw, unless its log identifies it better.
+    pub(super) fn of_crash(crash: &Crash, log: &[String]) -> Option<Signature> {
+        // Programs abort through a helper, which first prints the reason.
+        let has_reason = crash.signal == "SIGABRT"
+            && !crash.was_handled
+            && crash_log::identify(log)
+                .or_else(|| crash_log::identify_plain(log, false))
+                .is_some_and(|it| !it.to_lowercase().contains("warn"));
+        let offset = crash.offset.map(|it| format!(" [offset {it}]")).unwrap_or_default();
+        let cause = text::of(&format!("{} in {}{offset}", crash.signal, crash.place));
+        (!has_reason && !crash.place.is_empty() && !crash_log::is_distinctive(log, &crash.place))
+            .then(|| Signature::new(CRASH, cause))
+    }
+
+    /// Whether it has the form of [`Signature::of_crash`].
+    pub(super) fn is_traced(&self) -> bool {
+        self.check == CRASH
+            && matches!(Vec::from_iter(self.cause.split(' '))[..], [signal, "in", place, ..] if signal.starts_with("SIG") && place != "process")
+    }
+
+    /// The signature of an alarm, given its log line and the lines that follow.
+    pub(super) fn of_alarm(lines: &[String]) -> Signature {
+        match crash_log::identify_first(lines) {
+            Some(message) => Signature::new(CRASH, text::of(&message)),
+            None => Signature::new(LOG_ALARMS, text::of(lines.first().map_or("", String::as_str))),
+        }
+    }
+
+    /// The signature of a data race between these functions.
+    pub(super) fn of_race(race: &crash_log::Race) -> Signature {
+        Signature::new(LOG_ALARMS, text::of(&race.cause))
+    }
+
+    /// The signature that earlier versions gave to a race, if it is another.
+    pub(super) fn released_of_race(race: &crash_log::Race) -> Option<Signature> {
+        let cause = text::of(&format!("{RACE} {}", race.released.as_ref()?));
+        Some(Signature::new(LOG_ALARMS, cause)).filter(|it| *it != Signature::of_race(race))
+    }
+
+    pub(super) fn is_crash(&self) -> bool {
+        self.check == CRASH
+    }
+
+    /// The name of its anomaly, without the refinement.
+    pub fn anomaly(&self) -> &str {
+        self.cause.split_once(" (").map_or(&self.cause, |(anomaly, _)| anomaly)
+    }
+
+    pub fn is_race(&self) -> bool {
+        self.check == LOG_ALARMS && text::is_of_race_detector(&self.cause)
+    }
+
+    /// The name of its check.
+    pub fn check(&self) -> &str {
+        if self.check == CRASH { UNEXPECTED_EXIT } else { &self.check }
+    }
+
+    /// Its cause; empty if it has none.
+    pub fn cause(&self) -> &str {
+        &self.cause
+    }
+
+    /// Whether it is only the name of a check.
+    pub fn is_check(&self) -> bool {
+        self.cause.is_empty() && self.check != CRASH
+    }
+
+    /// Whether `check` can report a finding with this signature.
+    pub fn is_of(&self, check: &str) -> bool {
+        self.check() == check || (self.check == CRASH && check == LOG_ALARMS)
+    }
+
+    /// Whether the cause is a message of the system, and so identifies a source location.
+    pub fn is_message(&self) -> bool {
+        [CRASH, UNEXPECTED_EXIT, LOG_ALARMS, ASSERTIONS].contains(&self.check.as_str())
+    }
+
+    /// Whether the cause of `other` is one of this crash's messages, perhaps without the source
+    /// location.
+    pub(super) fn has_part(&self, other: &Signature) -> bool {
+        let whole = format!("; {}; ", self.cause);
+        ["; ", " in ", " ["].iter().any(|end| whole.contains(&format!("; {}{end}", other.cause)))
+    }
+
+    /// Whether it is the signature of an exit without a diagnostic. Many causes share such a
+    /// signature.
+    pub fn is_vague(&self) -> bool {
+        let is_status =
+            ["SIG", "exit code #", "signal #"].iter().any(|it| self.cause.starts_with(it));
+        let is_status = is_status && !self.cause.contains(':') && !self.is_traced();
+        self.check == CRASH && (is_status || self.cause.ends_with(crash_log::LAST_LINE))
+    }
+
+    pub fn is_about_progress(&self) -> bool {
+        [LIVENESS, AVAILABILITY].contains(&self.check.as_str())
+            || self.check == REPLICAS && self.anomaly() == UNANSWERED
+    }
+
+    /// Orders by specificity: crashes, other messages of the system, protocol invariants, history
+    /// anomalies, and lack of progress.
+    pub fn rank(&self) -> u8 {
+        match self.check.as_str() {
+            CRASH => 0,
+            _ if self.is_message() => 1,
+            name if is_property(name) => 2,
+            _ if self.is_about_progress() => 4,
+            _ => 3,
+        }
+    }
+
+    /// The pattern that matches a recurrence of this failure. For an unclassified anomaly it
+    /// matches every cause, because a smaller or later run may classify the anomaly.
+    #[must_use]
+    pub fn recurrence(&self) -> Signature {
+        let is_unnamed = self.cause == OTHER && !self.is_message();
+        if is_unnamed { Signature::new(&self.check, "") } else { self.clone() }
+    }
+
+    /// The pattern that matches this failure in another build, whose source lines may have moved.
+    #[must_use]
+    pub fn in_any_build(&self) -> Signature {
+        Signature::new(&self.check, text::with_any_line(&self.cause))
+    }
+
+    /// The source line that identifies a crash, if one does.
+    pub fn line(&self) -> Option<u32> {
+        let (_, line) = self.cause.strip_suffix(']')?.rsplit_once(" [line ")?;
+        line.parse().ok()
+    }
+
+    /// Its masked form, if it has a secret. As a pattern, that matches the exact one.
+    pub fn without_secrets(&self) -> Option<Signature> {
+        let masked =
+            self.is_message().then(|| seen::masked(&self.cause)).filter(|it| *it != self.cause)?;
+        Some(Signature::new(&self.check, text::of(&masked)))
+    }
+
+    /// The pattern that reports show: a wildcard replaces each secret.
+    #[must_use]
+    pub fn masked(&self) -> Signature {
+        match self.is_message() {
+            true => Signature::new(&self.check, seen::masked(&self.cause).replace(OMITTED, "*")),
+            false => self.clone(),
+        }
+    }
+
+    /// Whether two failures of one check share at least half of the words of the shorter.
+    pub fn resembles(&self, other: &Signature) -> bool {
+        // Every race has the same words around its two functions.
+        let [own, others] = [self, other].map(|it| match it.cause.starts_with(RACE) {
+            true => it.cause.split(" between ").skip(1).flat_map(|it| it.split(" and ")).collect(),
+            false => std::collections::BTreeSet::from_iter(it.cause.split_whitespace()),
+        });
+        self.check == other.check
+            && 2 * own.intersection(&others).count() >= own.len().min(others.len())
+    }
+
+    /// Whether this failure may keep a run from showing the `wanted` one: it takes a node or the
+    /// service down, or it is of the same check, which may stop at its first anomaly.
+    pub fn may_hide(&self, wanted: &Signature) -> bool {
+        self.check == CRASH
+            || self.is_about_progress()
+            || self.check == wanted.check && !self.is_message()
+    }
+
+    /// Whether this pattern describes a finding with the signature `found`.
+    pub fn matches(&self, found: &Signature) -> bool {
+        if self.cause.is_empty() {
+            return self.check == found.check || found.is_of(&self.check);
+        }
+        let is_logged = |check: &str| [CRASH, LOG_ALARMS].contains(&check);
+        // An anomaly such as G1c is the same at every level that forbids it.
+        let is_same_check = || {
+            self.check == found.check
+                || (is_logged(&self.check) && is_logged(&found.check))
+                || (is_level(&self.check) && is_level(&found.check))
+        };
+        let has_anomaly = |(anomaly, _)| {
+            text::matches(&self.cause, anomaly) && !found.is_message() && is_built_in(&found.check)
+        };
+
+        // The texts come first, because looking up a check's name is slow.
+        let has_cause = text::matches(&self.cause, &found.cause)
+            || found.cause.split_once(" (").is_some_and(has_anomaly);
+        has_cause && is_same_check()
+    }
+}
+
+/// Parses a signature. A message is normalised, so users may paste it with its numbers.
+impl From<&str> for Signature {
+    fn from(written: &str) -> Signature {
+        let (check, cause) = written.split_once(": ").unwrap_or((written, ""));
+        let mut signature = Signature::new(check.trim(), cause.trim());
+        if signature.is_message() && !signature.cause.is_empty() {
+            signature.cause = text::of_pattern(&signature.cause);
+            if signature.check == UNEXPECTED_EXIT {
+                CRASH.clone_into(&mut signature.check);
+            }
+        }
+        signature
+    }
+}
+
+impl From<String> for Signature {
+    fn from(written: String) -> Signature {
+        written.as_str().into()
+    }
+}
+
+impl From<Signature> for String {
+    fn from(signature: Signature) -> String {
+        signature.to_string()
+    }
+}
+
+impl fmt::Display for Signature {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.cause.is_empty() {
+            true => f.write_str(&self.check),
+            false => write!(f, "{}: {}", self.check, self.cause),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

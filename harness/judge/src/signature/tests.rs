@@ -1,0 +1,294 @@
+use cluster::system::{KnownBug, System, built_in_names};
+use proptest::prelude::*;
+use results::evidence::Evidence;
+use results::{Check, CheckVerdict, RunVerdict};
+use serde_json::{Value as Json, json};
+
+use super::*;
+use crate::causes::{BEFORE_EXIT, causes, findings};
+
+fn violated(name: &str, reason: &str, evidence: Json) -> Check {
+    Check::new(name, CheckVerdict::Violation, reason).with_evidence(evidence)
+}
+
+fn lines(log: &str) -> Vec<String> {
+    log.lines().map(str::to_owned).collect()
+}
+
+fn exit(status: &str, log: &str) -> Check {
+    let exit = json!({ "status": status, "log_tail": crash_log::excerpt(log) });
+    violated(UNEXPECTED_EXIT, "", json!([exit]))
+}
+
+fn alarm(log: &str) -> Check {
+    violated(LOG_ALARMS, "", json!([{ "signature": Signature::of_alarm(&lines(log)) }]))
+}
+
+fn signatures(checks: Vec<Check>) -> Vec<String> {
+    let verdict = RunVerdict::new("x", checks, Vec::new());
+    causes(&verdict).iter().map(|it| it.signature.to_string()).collect()
+}
+
+#[test]
+fn a_crash_has_one_signature_as_an_exit_and_as_an_alarm() {
+    for (log, expected) in [
+        ("panic: stale snapshot at index 71 [recovered]", "stale snapshot at index #"),
+        (
+            "{\"level\":\"panic\",\"ts\":\"2023-11-14T22:13:20Z\",\"msg\":\"bad \\\"id\\\" 8e9e05c5\",\
+             \"error\":\"EOF\"}\npanic: bad \"id\" 8e9e05c5",
+            "bad \"id\" #",
+        ),
+        (
+            "{\"level\":\"fatal\",\"msg\":\"cannot open\",\"error\":\"open /runs/7/n1/db: EOF\"}",
+            "cannot open: open db: EOF",
+        ),
+        (
+            "panic: runtime error: index out of range [3] with length 3\n\ngoroutine 9 [running]:\n\
+             runtime.goPanicIndex(0x3)\n\t/go/panic.go:1 +0x1\nexample.org/raft.(*log).term(0xc0, 0x3)\n\t/a.go:5",
+            "runtime error: index out of range [] with length # in raft.(log).term",
+        ),
+        (
+            "thread 'worker-3' (71) panicked at /home/me/src/log.rs:12:5:\ngap after 9\nnote: run with",
+            "panicked at log.rs:#: gap after #",
+        ),
+        (
+            "Traceback (most recent call last):\n  File \"a.py\", line 9, in main\n    f()\n  \
+             File \"a.py\", line 1, in apply\n    assert x\nAssertionError",
+            "AssertionError in apply: assert x",
+        ),
+        (
+            "{\"level\":\"panic\",\"msg\":\"job failed\",\"panic\":\"index 46 is not 45\"}\n\
+             panic: index 46 is not 45 [recovered]\n\tpanic: job failed",
+            "index # is not #",
+        ),
+        (
+            "panic: apply failed\n\twal: crc mismatch\n\ngoroutine 1:",
+            "apply failed; wal: crc mismatch",
+        ),
+        (
+            "thread 'main' panicked at r.rs:7:30:\ncalled `Option::unwrap()` on a `None` value",
+            "panicked at r.rs:#: called `Option::unwrap()` on a `None` value [line 7]",
+        ),
+        ("Error: cannot open\n\nCaused by:\n    crc mismatch", "Error: cannot open; crc mismatch"),
+        (
+            "2:M 14 Nov # Redis 7.0.15 crashed by signal: 7, si_code: 0\nEIP:\nredis(dictFind+0x56)[0x7f]",
+            "#:M # Redis # crashed by signal: #, si_code: # in dictFind [signal 7]",
+        ),
+        (
+            "Exception in thread \"timer\" java.lang.NullPointerException\n\
+             \tat java.base/java.util.Objects.requireNonNull(Objects.java:9)\n\tat a.Log.append(Log.java:3)\n\tat a.B.run(B.java:3)",
+            "java.lang.NullPointerException in a.Log.append",
+        ),
+    ] {
+        let expected = [format!("crash: {expected}")];
+        let exit = || exit("exit code 2", &format!("serving 12 keys\n{log}"));
+        assert_eq!(signatures(vec![exit()]), expected);
+        assert_eq!(signatures(vec![alarm(log)]), expected);
+        let stuck =
+            violated(LIVENESS, "", json!({ "unmet": ["no node reports being the leader"] }));
+        assert_eq!(signatures(vec![exit(), stuck, alarm(log)]), expected);
+    }
+}
+
+#[test]
+fn an_exit_without_a_crash_message_has_its_last_line_or_its_signal() {
+    let of = |status, log| signatures(vec![exit(status, log)]).remove(0);
+    assert_eq!(of("exit code 1", "up\nerror: term 3 is gone"), "crash: error: term # is gone");
+    assert_eq!(of("SIGSEGV (core dumped)", "up\nserved a read"), "crash: SIGSEGV");
+    assert_eq!(of("SIGABRT", "up\nsent a debug heartbeat"), "crash: SIGABRT");
+    assert_eq!(of("SIGABRT", "up\nfree(): double free"), "crash: free(): double free");
+    assert_eq!(of("exit code 1", "wal: crc mismatch\nshutting down"), "crash: wal: crc mismatch");
+    assert_eq!(of("exit code 1", "boom\n\nNode.js v20.2.1"), "crash: boom [last line]");
+    let vague = ["crash: SIGABRT", "crash: boom [last line]", "crash: boom"];
+    assert_eq!(vague.map(|it| Signature::from(it).is_vague()), [true, true, false]);
+    assert_eq!(of("exit code 3", ""), "crash: exit code #");
+    let both = vec![exit("exit code 1", "error: 3 is gone"), alarm("error: 3 is gone")];
+    assert_eq!(signatures(both), ["crash: error: # is gone"]);
+}
+
+#[test]
+fn an_excerpt_keeps_what_identifies_a_deep_or_chained_crash() {
+    let (calls, noise) = ("zap.(*Logger).Panic(0x1)\n\t/z.go:1\n".repeat(15), "bye\n".repeat(5));
+    let go = format!(
+        "panic: assignment to entry in nil map [recovered]\n\tpanic: job failed\n\ngoroutine 1 [running]:\n\
+         {calls}panic({{0x1}})\n\t/p.go:1\nmain.apply(0x1)\n\t/a.go:5\n{calls}"
+    );
+    let frames = "  File \"a.py\", line 1, in main\n    f()\n".repeat(30);
+    let python = format!(
+        "Traceback (most recent call last):\n{frames}KeyError: 'x'\n\nThe above exception was the direct \
+         cause of the following exception:\n\nTraceback (most recent call last):\n{frames}OSError: lost\n{noise}"
+    );
+    let survived = format!("thread 'a' panicked at a.rs:1:1:\nslow\n{noise}FATAL: wal corrupt");
+    for (log, expected) in [
+        (go, "assignment to entry in nil map in main.apply"),
+        (python, "OSError: lost in main; KeyError: 'x' in main"),
+        (survived, "panicked at a.rs:#: slow; FATAL: wal corrupt"),
+    ] {
+        let checks = vec![exit("exit code 1", &log), alarm(&log)];
+        assert_eq!(signatures(checks), [format!("crash: {expected}")]);
+    }
+}
+
+#[test]
+fn an_alarm_does_not_take_the_signature_of_a_later_crash() {
+    let log = "ERROR slow disk\nTraceback (most recent call last):\n  File \"a.py\", line 1, in f\nKeyError";
+    assert_eq!(signatures(vec![alarm(log)]), ["log-alarms: ERROR slow disk"]);
+}
+
+#[test]
+fn values_vanish_and_words_stay() {
+    for (one, other, is_same) in [
+        ("voters [1 2 3] learners []", "voters [7] learners [4 5]", true),
+        ("n1, n2 and n3 after 1.5s", "n2 after 300ms", true),
+        ("peer 8e9e05c52164694d at 10.0.0.1:2380", "peer deadbeefcafe at 10.0.0.22:2380", true),
+        (
+            "id 123e4567-abcd-12d3-a456-426614174000",
+            "id 223e4567-1bcd-12d3-aaaa-426614174000",
+            true,
+        ),
+        ("1:M 14 Nov 2023 22:13:20.1 delta -3", "7:M 01 Dec 2024 02:00:00.9 delta 4", true),
+        ("group S-R3F-Xk3fQ9aa", "group S-R3F-pLmNoQr7", true),
+        ("md5 mismatch", "sha256 mismatch", false),
+        ("KeyError: 'term'", "KeyError: 'index'", false),
+        ("apply: panic: 1", "commit: panic: 1", false),
+    ] {
+        assert_eq!(text::of(one) == text::of(other), is_same, "{}", text::of(one));
+    }
+}
+
+#[test]
+fn the_most_specific_finding_comes_first_and_a_crash_hides_no_safety_violation() {
+    let checks = vec![
+        violated("linearizable", "", Json::Null).with_headline("Stale read on k1: …"),
+        violated("election-safety", "a term has at most one leader", Json::Null),
+        violated("agreement", "", Json::Null).implied(),
+        violated("serializable", "", json!({"anomaly": "G1c", "others": [{"anomaly": "G0"}]})),
+        violated("tickets", "ticket 7 was sold to \"ann\" twice", Json::Null),
+        exit("exit code 2", "panic: gap"),
+    ];
+    assert_eq!(
+        signatures(checks),
+        [
+            "crash: gap",
+            "election-safety: two-leaders",
+            "linearizable: stale-read",
+            "serializable: G1c",
+            "serializable: G0",
+            "tickets: ticket # was sold to # twice",
+        ]
+    );
+}
+
+#[test]
+fn each_failure_of_a_check_has_its_own_reason_and_evidence() {
+    let exit = |node: &str, time: u64, log: &str| json!({ "node": node, "time": time, "status": "exit code 2", "log_tail": [log] });
+    let exits =
+        [exit("n1", 1, "panic: gap"), exit("n1", 2, "panic: gap"), exit("n2", 3, "panic: nil")];
+    let differing = json!({ "differing": [{ "key": "k0" }, { "key": { "store": "leases" } }] });
+    let sets = ["lost elements: 2", "a read returned 3 twice"].map(|it| json!({ "reason": it }));
+    let checks = vec![
+        violated(UNEXPECTED_EXIT, "first", json!(exits)),
+        violated(REPLICAS, "first", differing),
+        violated("set-full", "lost elements: 1", json!({ "others": sets })),
+    ];
+    let verdict = RunVerdict::new("x", checks, Vec::new());
+    let found =
+        findings(&verdict).into_iter().map(|it| format!("{} = {}", it.signature, it.check.reason));
+    assert_eq!(
+        Vec::from_iter(found),
+        [
+            "crash: gap = first",
+            "crash: nil = node n2 exited unexpectedly 0.000 s into the run: exit code 2: panic: nil",
+            "replicas: other = first",
+            "replicas: leases = {\"store\":\"leases\"} diverges permanently: ",
+            "set-full: lost-element = lost elements: 1",
+            "set-full: duplicate = a read returned 3 twice",
+        ]
+    );
+    let second = Signature::from("crash: nil").find(&verdict).unwrap();
+    assert_eq!(Evidence::of(&second.check).first_record_time(), Some(3));
+}
+
+#[test]
+fn patterns() {
+    for (pattern, found, expected) in [
+        ("linearizable", "linearizable: stale-read", true),
+        ("linearizable: lost-write", "linearizable: stale-read", false),
+        ("unexpected-exit", "crash: gap", true),
+        ("unexpected-exit: panic: gap at 17", "crash: gap at #", true),
+        ("crash: gap", "crash: gap at #", false),
+        ("crash: gap*", "crash: gap at #", true),
+        ("crash: a*b*b", "crash: ab", false),
+        ("crash: gap", "assertions: gap", false),
+        ("serializable: G1c", "strict-serializable: G1c", true),
+        ("serializable: G1c", "serializable: G0", false),
+        ("serializable", "strict-serializable: G1c", false),
+    ] {
+        assert_eq!(Signature::from(pattern).matches(&found.into()), expected, "{pattern}, {found}");
+    }
+    let verdict = RunVerdict::new("x", vec![alarm("panic: gap")], Vec::new());
+    let is_found = |pattern: &str| Signature::from(pattern).find(&verdict).is_some();
+    assert_eq!(["log-alarms", "crash: gap", "unexpected-exit"].map(is_found), [true, true, false]);
+}
+
+proptest! {
+    #[test]
+    fn a_signature_survives_its_file(
+        words in proptest::collection::vec(
+            r#"panic: |panicked at |\{"msg":"|"| \[recovered|/|[-#*\[\] .:\n]|[a-gA0-9]{1,9}|Nov|é{200}"#,
+            0..24,
+        ),
+    ) {
+        let signature = Signature::of_alarm(&[words.concat()]);
+        let read = Signature::from(signature.to_string());
+        prop_assert_eq!(&read, &signature);
+        prop_assert!(read.matches(&signature));
+    }
+}
+
+#[test]
+fn an_anomaly_matches_each_of_its_circumstances() {
+    let lost = |it: &str| json!({ "anomaly": "lost", "circumstance": it });
+    let mut both = violated("stream", "", lost("a b"));
+    both.evidence["others"] = json!([lost("c"), lost("a b")]);
+    assert_eq!(signatures(vec![both]), ["stream: lost (a b)", "stream: lost (c)"]);
+    let matches = |pattern: &str| Signature::from(pattern).matches(&"stream: lost (a b)".into());
+    assert!(
+        ["stream", "stream: lost", "stream: lost (a b)", "stream: * (a b)"].map(matches)
+            == [true; 4]
+    );
+    assert!(!matches("stream: lost (c)") && !matches("stream: los"));
+}
+
+#[test]
+fn a_violation_before_a_crash_is_the_first_cause() {
+    let checks = vec![exit("exit code 2", "panic: late"), violated("log-matching", "", Json::Null)];
+    let mut verdict = RunVerdict::new("x", checks, Vec::new());
+    assert_eq!(causes(&verdict)[0].check.name, UNEXPECTED_EXIT);
+    verdict.stats.insert(BEFORE_EXIT.to_owned(), "log-matching".into());
+    assert_eq!(causes(&verdict)[0].check.name, "log-matching");
+}
+
+#[test]
+fn the_role_in_a_log_prefix_does_not_split_a_signature() {
+    let of = |role| text::of(&format!("2:{role} 14 Nov 2023 22:13:33.697 # ==> 'ok' is not true"));
+    assert_eq!([of('S'), of('C')], [of('M'), of('M')]);
+    assert_eq!(text::of_pattern("#:S # ==> 'ok' is not true"), of('M'));
+}
+
+#[test]
+fn built_in_bugs_have_a_cause_versions_and_a_link() {
+    let systems = built_in_names().into_iter().map(|name| System::load(name).unwrap());
+    let bugs: Vec<KnownBug> = systems.flat_map(|system| system.known_bug).collect();
+    assert!(!bugs.is_empty());
+    for bug in bugs {
+        let signature = Signature::from(bug.signature.as_str());
+        assert!(is_built_in(signature.check()));
+        assert!(bug.may_violate.iter().all(|it| is_built_in(it)));
+        let is_pinned = !signature.cause().is_empty() && !bug.versions.is_empty();
+        assert!(is_pinned || bug.candidate, "{bug:?}");
+        let page = bug.link.split('#').next().unwrap();
+        let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(page);
+        assert!(bug.link.starts_with("https://") || page.is_file(), "{bug:?}");
+    }
+}

@@ -1,0 +1,94 @@
+//! What repeats a run.
+
+use cluster::nemesis::heuristics::{Heuristic, OFF};
+use cluster::system::api::{DENSE_LENGTH, DENSE_RATE};
+use results::Settings;
+use results::scenario::{Branch, Episode};
+use serde::{Deserialize, Serialize};
+
+/// The seed, and the branches or episodes, that determine a run of a scenario.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    pub seed: u64,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub branches: Vec<Branch>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub episodes: Vec<Episode>,
+    /// The faults and groups that it does not draw.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub omitted: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stage: Option<Stage>,
+    /// The command templates that it does not draw.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub damped: Vec<String>,
+}
+
+/// A run of the workload `api`, or of the SQL client, that does not have all faults.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Stage {
+    Dense,
+    Recoveries,
+    Rounds,
+}
+
+impl Stage {
+    fn apply(self, run: &mut Settings) {
+        // A stage is the run's profile, so the seed draws no other.
+        let names = run.heuristics.get_or_insert_default();
+        let is_slow = |name: &str| {
+            [Heuristic::LongFaults, Heuristic::PlainFaults].iter().any(|it| it.name() == name)
+        };
+        names.retain(|it| !it.starts_with("drawn-") && !is_slow(it));
+
+        match self {
+            Stage::Recoveries => names.push(Heuristic::Recoveries.name().to_owned()),
+            Stage::Rounds => {
+                names.push(Heuristic::OnlyRounds.name().to_owned());
+                (run.faults, run.rate) = (vec!["none".to_owned()], Some(DENSE_RATE));
+            }
+            Stage::Dense => {
+                run.faults = vec!["none".to_owned()];
+                (run.rate, run.time_limit) = (Some(DENSE_RATE), run.time_limit.min(DENSE_LENGTH));
+            }
+        }
+    }
+}
+
+impl Origin {
+    pub fn fresh(seed: u64) -> Origin {
+        Origin {
+            seed,
+            branches: Vec::new(),
+            episodes: Vec::new(),
+            omitted: Vec::new(),
+            stage: None,
+            damped: Vec::new(),
+        }
+    }
+
+    /// Whether its seed alone determines the run.
+    pub fn is_fresh(&self) -> bool {
+        *self == Origin::fresh(self.seed)
+    }
+
+    /// The run as a scenario.
+    pub fn of(&self, scenario: &Settings) -> Settings {
+        let omitted = self.omitted.iter().map(|name| format!("{OFF}{name}"));
+        let damped = self.damped.iter().flat_map(|name| [":", OFF, name]);
+        let mut run = update!(Settings {
+            workload: [&*scenario.workload].into_iter().chain(damped).collect(),
+            seed: Some(self.seed),
+            faults: scenario.faults.iter().cloned().chain(omitted).collect(),
+            branch: self.branches.clone(),
+            episode: Some(self.episodes.clone())
+                .filter(|it| !it.is_empty())
+                .or(scenario.episode.clone()),
+            ..scenario.clone()
+        });
+
+        self.stage.iter().for_each(|it| it.apply(&mut run));
+        run
+    }
+}

@@ -1,0 +1,94 @@
+//! The SQL statements of a script; `sql.sh` has the functions that they use.
+
+use cluster::manifest::Start;
+use cluster::system::api::Tool;
+use cluster::system::sql::Statement;
+use results::calls::ApiCall;
+
+use super::race::is_race;
+use super::requests::{Symptom, assignment};
+use super::{RACE, Writer, function, words};
+use crate::issue::sql::{is_read, spec};
+use crate::issue::step::{Act, SqlStep};
+
+/// The variables that the tools read.
+const PREFIXES: [&str; 3] = ["PG", "MYSQL", "MARIADB"];
+
+impl Writer<'_> {
+    /// Defines how to connect. Returns a read that shows whether a node has the table.
+    pub(super) fn begin_sql(&mut self) -> Option<String> {
+        let spec = spec(self.case.run)?;
+        let tool = spec.sql?;
+        let of_node = Start::all(self.case.run).ok()?.into_iter().next()?.env;
+        let is_given = |name: &str| {
+            self.requests.client.is_some_and(|it| it.get(&["client", "env", name]).is_some())
+        };
+        let variables = of_node
+            .iter()
+            .chain(&spec.env)
+            .filter(|(name, _)| is_given(name) || PREFIXES.iter().any(|it| name.starts_with(it)));
+        let exports = String::from_iter(
+            variables.map(|(name, value)| words(["export", &format!("{name}={value}")]) + "\n"),
+        );
+
+        for (node, argv) in &tool.commands {
+            let (program, args) = argv.split_first()?;
+            let line = words(
+                ["exec", self.cluster.need(program)]
+                    .into_iter()
+                    .chain(args.iter().map(String::as_str)),
+            );
+            self.code += &function(&format!("connect_{node}"), &(exports.clone() + &line));
+        }
+        // Free clients overlap by chance, so another reply may only show another order.
+        if self.case.manifest.scenario.op.is_empty() {
+            self.code += "sql_is_random=1\n";
+        }
+        self.code +=
+            &assignment("sql_end", &tool.dialect.end().replace(Tool::MARK, "end_of_reply"));
+        self.code += &(assignment("sql_first", tool.statements.get(&Statement::Connect)?) + "\n");
+        Some(tool.statements.get(&Statement::Read)?.replace("{key}", "'trial'"))
+    }
+
+    pub(super) fn insist(&mut self, node: &str, statement: &str) {
+        self.code += &(words(["sql_until", node, statement]) + "\n");
+    }
+
+    /// Sends a statement. Its reply is awaited where the run got it, so it may block until then.
+    pub(super) fn take_statement(&mut self, statement: &SqlStep, number: usize) {
+        let SqlStep { call: ApiCall { node, name, request, results, .. }, session, .. } = statement;
+        let Some((time, result)) = results.first().filter(|_| self.sql_probe.is_some()) else {
+            return;
+        };
+        let role = match self.requests.symptom {
+            Symptom::Replies if statement.is_incidental && statement.is_cited => "incidental",
+            Symptom::Replies if statement.is_cited => "evidence",
+            Symptom::Replies if statement.has_committed && is_read(&statement.call) => "succeeds",
+            Symptom::Replies if statement.has_committed => "same",
+            _ => "any",
+        };
+        self.commands += 1;
+        self.can_tell |= role == "evidence";
+
+        if *name == Statement::Begin.name() {
+            let seconds = if result.is_ok() { "\"$patience\"" } else { "0" };
+            self.code += &format!("{} {seconds}\n", words(["sql_open", session, node.as_str()]));
+        }
+        self.code += &(words(["sql_send", session, request]) + "\n");
+        let later = &self.steps.all[number..];
+        if later.first().is_some_and(|it| it.time < *time) {
+            self.code += "sleep 0.01\n";
+        }
+
+        if is_race(&self.steps.all[..number - 1], &statement.call, later) {
+            self.obstacles.insert(RACE.to_owned());
+        }
+
+        let recorded = result.clone().unwrap_or_else(|error| format!("FAILED: {error}"));
+        let mut ending = words(["sql_expect", role, session, &recorded]) + "\n";
+        if !later.iter().any(|it| matches!(&it.act, Act::Sql(next) if next.session == *session)) {
+            ending += &(words(["sql_close", session]) + "\n");
+        }
+        self.endings.insert((*time, number), ending);
+    }
+}

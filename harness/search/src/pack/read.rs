@@ -1,0 +1,183 @@
+//! Unpacks into the cache. A pack is untrusted, so every write goes through an image's [`Tree`].
+
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+use cluster::manifest::{Entry, Interface, Listing, Manifest};
+use cluster::system::image::{self, Node, Tree, children};
+use cluster::system::{Unpacked, originals};
+use nix::sys::stat::futimens;
+use nix::sys::time::TimeSpec;
+
+use super::{TOP, content_name};
+use crate::run::inputs;
+
+/// The mount points that every root needs.
+const DIRECTORIES: [&str; 5] = ["/dev", "/etc", "/proc", "/sys", "/tmp"];
+
+/// Recognises an archive by its extension, or by the name of its first member.
+pub fn is_archive(path: &Path) -> bool {
+    let begins_right = || {
+        let mut head = Vec::new();
+        image::decompressed(File::open(path)?)?.take(2048).read_to_end(&mut head)?;
+        anyhow::Ok(
+            head.get(257..262) == Some(b"ustar")
+                && memchr::memmem::find(&head, TOP.as_bytes()).is_some(),
+        )
+    };
+    path.is_file()
+        && (path.extension().is_some_and(|it| it == "pack") || begins_right().unwrap_or(false))
+}
+
+/// The run directory of an archive, and any other path as it is. No program is unpacked or run.
+pub fn records_at(path: &Path) -> Result<PathBuf, String> {
+    if !is_archive(path) {
+        return Ok(path.to_owned());
+    }
+    let run = open_archive(path).map_err(|error| {
+        let why = format!("{error:#}").replace(char::is_control, " ");
+        format!("cannot open the pack {}: {why}", results::shown(path))
+    })?;
+
+    originals::remember(&run.to_string_lossy(), &path.to_string_lossy());
+    Ok(run)
+}
+
+/// The name of the archive from which a run directory was extracted.
+pub fn archive_of(run: &Path) -> Option<String> {
+    let store = Unpacked::store().canonicalize().ok()?;
+    let run = run
+        .canonicalize()
+        .ok()
+        .filter(|it| it.starts_with(store) && it.join(Listing::PACKED).exists())?;
+    Some(originals::name_of(&run.to_string_lossy()).unwrap_or("PACK".to_owned()))
+}
+
+/// Extracts an archive, and returns its run directory.
+fn open_archive(path: &Path) -> Result<PathBuf> {
+    let root = publish(&inputs::digest(path).context("it cannot be read")?, |tree| {
+        image::apply(tree, File::open(path)?)?;
+
+        // Commands write into the run directory, and must not follow a link out of it.
+        for path in descendants(&tree.root) {
+            let (file, name) = (path.symlink_metadata()?, path.strip_prefix(&tree.root)?);
+            ensure!(
+                file.is_dir() || file.is_file(),
+                "{name:?} is neither a regular file nor a directory"
+            );
+        }
+        Ok(())
+    })?;
+
+    let mut runs = children(&root.join(TOP)).unwrap_or_default().into_iter();
+    runs.find(|it| it.join(Listing::PACKED).exists())
+        .context("it is damaged, or no pack: it holds no run")
+}
+
+/// Rebuilds the files of the recording host from the `contents` of a pack.
+pub fn unpack(mut listing: Listing, manifest: &Manifest, contents: &Path) -> Result<Unpacked> {
+    let unstated =
+        if manifest.quirks().no_node_surveys { Interface::FIRST } else { Interface::RECHECKS };
+    let interface = *listing.interface.get_or_insert(unstated);
+    ensure!(
+        interface <= Interface::CURRENT,
+        "its helper programs have interface {interface}, and this version knows up to {}: use whitewater {} or later",
+        Interface::CURRENT,
+        manifest.versions.whitewater.escape_debug()
+    );
+
+    let programs = manifest.internal.inputs.clone().unwrap_or_default().programs;
+    let pack =
+        Unpacked { root: PathBuf::new(), listing, host: manifest.internal.host.clone(), programs };
+    let json = serde_json::to_vec(&pack)?;
+
+    let root = publish(&blake3::hash(&json).to_hex(), |tree| {
+        for entry in pack.listing.files.values() {
+            tree.quota.charge(if let Entry::File { size, digest: Some(_), .. } = entry {
+                *size
+            } else {
+                0
+            })?;
+        }
+
+        let mounted =
+            pack.host.iter().flat_map(|it| &it.mounts).map(|(source, _)| source.as_path());
+        for path in mounted.chain(DIRECTORIES.map(Path::new)) {
+            tree.add(path, Node::Directory, 0o755, 0)?;
+        }
+        for (path, entry) in &pack.listing.files {
+            add(tree, path, entry, contents).with_context(|| format!("{path:?}"))?;
+        }
+        Ok(fs::write(tree.root.with_file_name(Unpacked::FILE), &json)?)
+    })?;
+    Ok(Unpacked { root, ..pack })
+}
+
+fn add(tree: &mut Tree, path: &Path, entry: &Entry, contents: &Path) -> Result<()> {
+    let (mode, size, (seconds, nanos), digest) = match entry {
+        Entry::Directory => return tree.add(path, Node::Directory, 0o755, 0),
+        Entry::Link(target) => return tree.add(path, Node::Symlink(target.clone()), 0, 0),
+        Entry::Omitted(_) => return Ok(()),
+        Entry::Name => (0o644, 0, (0, 0), None),
+        Entry::File { mode, size, mtime, digest } => (*mode, *size, *mtime, digest.as_deref()),
+    };
+
+    // A file without content gets one block, because the tracer hides the times of one with none.
+    let (mut data, length): (Box<dyn io::Read>, _) = match digest {
+        Some(digest) => {
+            let file = Some(contents.join(content_name(digest)?)).filter(|it| it.is_file());
+            (Box::new(zstd::Decoder::new(File::open(file.context("its copy is missing")?)?)?), size)
+        }
+        None => (Box::new(io::repeat(0)), size.min(1)),
+    };
+    tree.add(path, Node::File(&mut data, size, vec![(0, length)]), mode, 0)
+        .context("cannot extract its copy")?;
+
+    let (copy, mtime) = (image::resolve(&tree.root, path)?, TimeSpec::new(seconds, nanos));
+    fs::set_permissions(&copy, PermissionsExt::from_mode(mode & 0o777 | 0o400))?;
+    futimens(File::open(&copy)?, &mtime, &mtime)?;
+    ensure!(digest.is_none() || inputs::digest(&copy).as_deref() == digest, "its copy is damaged");
+    Ok(())
+}
+
+/// The root of the cache's entry for a digest. A new one is filled under a lock, and then renamed.
+fn publish(digest: &str, fill: impl FnOnce(&mut Tree) -> Result<()>) -> Result<PathBuf> {
+    let store = Unpacked::store();
+    let lock = fs::create_dir_all(&store).and_then(|()| File::create(store.join("lock")));
+    let lock = lock
+        .and_then(|it| it.lock().map(|()| it))
+        .with_context(|| format!("cannot write to {store:?}"))?;
+
+    let [folder, work] = [&digest[..16], "unpacking"].map(|it| store.join(it));
+    let _ = fs::remove_dir_all(&work);
+    if folder.join(Unpacked::CHANGED).exists() || Unpacked::has_lost_files(&folder) {
+        fs::rename(&folder, &work).and_then(|()| fs::remove_dir_all(&work))?;
+    }
+    if !folder.exists() {
+        let filled = fill(&mut Tree::create(&work)?).and_then(|()| write_index(&work));
+        filled.inspect_err(|_| drop(fs::remove_dir_all(&work)))?;
+        nix::unistd::syncfs(&lock)?;
+        fs::rename(work, &folder)?;
+    }
+    Ok(folder.join("root").canonicalize()?)
+}
+
+fn write_index(folder: &Path) -> Result<()> {
+    let paths = descendants(folder);
+    let names = paths.iter().filter_map(|it| it.strip_prefix(folder).ok()?.to_str());
+    Ok(fs::write(folder.join(Unpacked::INDEX), Vec::from_iter(names).join("\0"))?)
+}
+
+/// Everything below a directory. Symbolic links are not followed.
+fn descendants(root: &Path) -> Vec<PathBuf> {
+    let (mut all, mut pending) = (Vec::new(), vec![root.to_owned()]);
+    while let Some(directory) = pending.pop() {
+        let found = children(&directory).unwrap_or_default();
+        pending.extend(found.iter().filter(|it| !it.is_symlink() && it.is_dir()).cloned());
+        all.extend(found);
+    }
+    all
+}

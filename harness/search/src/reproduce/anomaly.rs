@@ -1,0 +1,72 @@
+//! The anomalies of a history or run, by violated check.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use judge::causes::findings;
+use judge::signature::Signature;
+use results::RunVerdict;
+use serde::Serialize;
+
+pub const LINEARIZABLE: &str = "linearizable";
+pub const STALE_READ: &str = "stale-read";
+pub const LOST_WRITE: &str = "lost-write";
+
+#[derive(Clone, Debug, Serialize)]
+pub struct Anomaly {
+    pub check: String,
+    /// Such as `G1c` or `stale-read`; empty if the check does not classify its findings.
+    pub names: BTreeSet<String>,
+    #[serde(skip)]
+    signatures: Vec<Signature>,
+}
+
+impl Anomaly {
+    pub fn all(verdict: &RunVerdict) -> Vec<Anomaly> {
+        let findings = findings(verdict);
+        let by_check = findings.chunk_by(|one, other| one.check.name == other.check.name);
+        by_check
+            .map(|found| {
+                let signatures = Vec::from_iter(found.iter().map(|it| it.signature.recurrence()));
+                let names = signatures.iter().map(|it| it.cause().to_owned());
+                let names = names.filter(|name| !name.is_empty()).collect();
+                Anomaly { check: found[0].check.name.clone(), names, signatures }
+            })
+            .collect()
+    }
+
+    /// Whether only the rest of the history can tell if it is a stale read or a lost write.
+    pub fn is_ambiguous(&self) -> bool {
+        self.check == LINEARIZABLE && self.names.iter().all(|it| it == STALE_READ)
+    }
+
+    pub fn rename(&mut self, name: &str) {
+        (self.names, self.signatures) =
+            ([name.to_owned()].into(), vec![Signature::new(&self.check, name)]);
+    }
+
+    /// Whether an acknowledged write is lost, in whatever data type.
+    pub fn is_loss(&self) -> bool {
+        [LOST_WRITE, "lost-element", "lost-append", "lost-message (no copy)"]
+            .iter()
+            .any(|it| self.names.contains(*it))
+    }
+
+    pub fn is_same_kind(&self, other: &Anomaly) -> bool {
+        self.is_loss() && other.is_loss()
+            || self
+                .signatures
+                .iter()
+                .any(|it| other.signatures.iter().any(|found| it.matches(found)))
+    }
+}
+
+impl fmt::Display for Anomaly {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let names: Vec<&str> = self.names.iter().map(String::as_str).collect();
+        match names.is_empty() {
+            true => f.write_str(&self.check),
+            false => write!(f, "{} ({})", self.check, names.join(", ")),
+        }
+    }
+}

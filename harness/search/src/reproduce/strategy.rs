@@ -1,0 +1,257 @@
+//! Runs candidate scenarios until one shows the history's anomaly or the budget ends.
+
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use judge::HistoryRules;
+use results::history::HistorySource;
+use results::{Overall, RunDir, RunVerdict, Settings};
+use tokio::runtime::Handle;
+
+use super::candidates::Tactic;
+use super::{Anomaly, Reproduction, subject};
+use crate::executor::{Strategy, execute, processors};
+use crate::frontend::{Frontend, usage};
+use crate::interrupts::Interrupts;
+use crate::launcher::Unwatched;
+use crate::run::{Finished, Prepared, RunResult, UsageError};
+
+/// The search is abandoned after this many consecutive attempts without a verdict.
+const FAILURES_MAX: u32 = 8;
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(15);
+
+/// The bounds of a search.
+#[derive(Clone, Copy)]
+pub struct Limits {
+    pub budget: Duration,
+    pub runs: Option<u32>,
+    pub jobs: Option<u32>,
+}
+
+/// A run with a violation.
+pub struct Hit {
+    pub run: RunDir,
+    pub verdict: Box<RunVerdict>,
+    pub tactic: Tactic,
+    pub found: Vec<Anomaly>,
+    pub is_same_kind: bool,
+}
+
+#[derive(Default)]
+pub struct Outcome {
+    /// Runs with a verdict.
+    pub runs: u32,
+    /// Runs whose verdict is `unknown`.
+    pub inconclusive: u32,
+    /// The operations of the runs without a violation: those that succeeded, and all.
+    pub operations: [u64; 2],
+    /// Attempts without a verdict.
+    pub failed: u32,
+    pub last_failure: Option<String>,
+    pub has_harness_failure: bool,
+    pub hit: Option<Hit>,
+}
+
+struct TacticTime {
+    tactic: Tactic,
+    spent: Duration,
+}
+
+struct Attempt {
+    tactic: Tactic,
+    scenario: Settings,
+}
+
+struct AttemptResult {
+    tactic: Tactic,
+    finished: Result<Finished, UsageError>,
+}
+
+struct Search<'a> {
+    reproduction: &'a Reproduction,
+    /// The total scenario time given to each tactic. The tactic with the least time runs next.
+    spent: Vec<TacticTime>,
+    seeds: std::iter::Take<std::ops::RangeInclusive<u64>>,
+    failures_in_a_row: u32,
+    is_done: bool,
+    began: Instant,
+    budget: Duration,
+    interrupts: &'a Interrupts,
+    frontend: &'a dyn Frontend,
+    shown: Instant,
+    outcome: Outcome,
+}
+
+impl Search<'_> {
+    fn should_stop(&self) -> bool {
+        self.is_done || self.interrupts.was_signalled() || self.began.elapsed() >= self.budget
+    }
+
+    fn fail(&mut self, why: String) {
+        self.outcome.failed += 1;
+        self.outcome.last_failure = Some(why);
+        self.failures_in_a_row += 1;
+        self.is_done |= self.failures_in_a_row >= FAILURES_MAX;
+    }
+}
+
+impl Strategy for Search<'_> {
+    type Job = Attempt;
+    type Output = AttemptResult;
+
+    fn next(&mut self) -> Option<Self::Job> {
+        let seed = self.seeds.next().filter(|_| !self.should_stop())?;
+        let TacticTime { tactic, spent } = self.spent.iter_mut().min_by_key(|it| it.spent)?;
+        let scenario = self.reproduction.candidates.scenario(*tactic, seed, spent.is_zero());
+        *spent += scenario.time_limit.0;
+        Some(Attempt { tactic: *tactic, scenario })
+    }
+
+    fn observe(&mut self, AttemptResult { tactic, finished }: Self::Output) {
+        let Finished { run_dir: run, result, .. } = match finished {
+            Ok(finished) => finished,
+            Err(UsageError(why)) => return self.fail(why),
+        };
+        match result {
+            _ if self.is_done => {}
+            RunResult::Judged(verdict) if verdict.verdict == Overall::Violation => {
+                self.outcome.runs += 1;
+                self.failures_in_a_row = 0;
+                let found = self.reproduction.anomalies(&run, &verdict);
+                let is_same_kind = self.reproduction.is_among(&found);
+                self.is_done = is_same_kind;
+                if is_same_kind || self.outcome.hit.is_none() {
+                    self.outcome.hit = Some(Hit { run, verdict, tactic, found, is_same_kind });
+                    return;
+                }
+            }
+            // The run was interrupted.
+            _ if self.should_stop() => {}
+            RunResult::Judged(verdict) if verdict.harness_failures.is_empty() => {
+                self.outcome.runs += 1;
+                for (sum, name) in self.outcome.operations.iter_mut().zip(["ok", "operations"]) {
+                    *sum += verdict.stats.get(name).and_then(|it| it.as_u64()).unwrap_or(0);
+                }
+                self.outcome.inconclusive += u32::from(verdict.verdict != Overall::Valid);
+                self.failures_in_a_row = 0;
+            }
+            RunResult::Judged(verdict) => {
+                self.outcome.has_harness_failure = true;
+                self.fail(verdict.harness_failures[0].reason.clone());
+            }
+            RunResult::NeverServed(why) => self.fail(why),
+            RunResult::Unsupported(why) => {
+                self.fail(why);
+                self.is_done |= self.outcome.runs == 0;
+            }
+        }
+        let _ = fs::remove_dir_all(run.path());
+    }
+
+    fn tick(&mut self) {
+        if self.should_stop() {
+            self.interrupts.end_runs_from(0);
+        } else if self.shown.elapsed() >= PROGRESS_INTERVAL {
+            self.shown = Instant::now();
+            let other = self.outcome.hit.as_ref().filter(|hit| !hit.is_same_kind);
+            let other = other.map_or("", |_| "; found another kind of anomaly");
+            self.frontend.step(&format!("runs so far: {}{other}", self.outcome.runs));
+        }
+    }
+}
+
+impl Reproduction {
+    /// Searches within the limits. Only the resulting run is kept, in `out`.
+    pub fn search(
+        &self,
+        first_seed: u64,
+        Limits { budget, runs, jobs }: Limits,
+        out: &Path,
+        runtime: &Handle,
+        frontend: &'static dyn Frontend,
+    ) -> Result<Outcome, UsageError> {
+        let failed = |error| usage(format!("cannot write to {}: {error}", results::shown(out)));
+        let scratch = out.join(format!(".replay-{}", std::process::id()));
+        fs::create_dir_all(&scratch).map_err(failed)?;
+
+        let interrupts = &self.interrupts;
+        let began = Instant::now();
+        let tactics = self.candidates.tactics().into_iter();
+        let mut search = Search {
+            reproduction: self,
+            spent: tactics.map(|tactic| TacticTime { tactic, spent: Duration::ZERO }).collect(),
+            seeds: (first_seed..=u64::MAX).take(runs.unwrap_or(u32::MAX) as usize),
+            failures_in_a_row: 0,
+            is_done: false,
+            began,
+            budget,
+            interrupts,
+            frontend,
+            shown: began,
+            outcome: Outcome::default(),
+        };
+
+        let workers = if self.prepared.backend().is_deterministic() { processors() } else { 1 };
+        let workers = jobs.map_or(workers, |it| it as usize);
+        execute(&mut search, workers, |Attempt { tactic, scenario }| {
+            let seed = scenario.seed.unwrap_or_default();
+            let run = |it: Prepared| {
+                runtime.block_on(it.run(seed, &scratch, interrupts.receiver(seed), &mut Unwatched))
+            };
+            AttemptResult { tactic, finished: self.prepare(scenario).and_then(run) }
+        });
+
+        let mut outcome = search.outcome;
+        if let Some(hit) = &mut outcome.hit {
+            let kept = out.join(hit.run.id());
+            fs::rename(hit.run.path(), &kept).map_err(failed)?;
+            hit.run = RunDir::open(&kept).map_err(usage)?;
+            hit.verdict
+                .stats
+                .insert("directory".into(), hit.run.path().display().to_string().into());
+            hit.verdict.write(&hit.run.verdict()).map_err(usage)?;
+            hit.run.make_latest(out).map_err(usage)?;
+        }
+        let _ = fs::remove_dir_all(&scratch);
+        Ok(outcome)
+    }
+
+    /// Prepares a scenario. Fails if it exceeds the system's fault model in a way that the user did
+    /// not request.
+    fn prepare(&self, scenario: Settings) -> Result<Prepared, UsageError> {
+        scenario.check().map_err(usage)?;
+        let (prepared, requested) =
+            (self.prepared.for_scenario(scenario)?, self.prepared.outside_model());
+        if let Some(promise) = prepared.outside_model().iter().find(|it| !requested.contains(it)) {
+            return Err(usage(format!("the scenario is outside the fault model (`{promise}`)")));
+        }
+        Ok(prepared)
+    }
+
+    fn is_among(&self, found: &[Anomaly]) -> bool {
+        found.iter().any(|it| self.wanted.iter().any(|wanted| wanted.is_same_kind(it)))
+    }
+
+    /// The anomalies of a failing run. The workload's model may differ from the history's, such as
+    /// `lock` for `mutex`. The run is then also checked with the history's model.
+    fn anomalies(&self, run: &RunDir, verdict: &RunVerdict) -> Vec<Anomaly> {
+        let history = HistorySource::path(&run.history());
+        let found = subject::of_run(&history, verdict);
+        let is_checked = |wanted: &Anomaly| verdict.checks.iter().any(|it| it.name == wanted.check);
+        // Use the history's model only if a violation cites operations. Otherwise, for example
+        // after a crash, that model may reject behaviour that the system never promised to avoid.
+        let cites_operations = || !subject::cited(verdict).is_empty();
+        let has_all_checks = self.wanted.iter().all(|it| is_checked(it) || it.is_loss());
+        if self.is_among(&found) || !cites_operations() || has_all_checks {
+            return found;
+        }
+
+        let rules = HistoryRules { init: None, ..self.rules.clone() };
+        let again = judge::history_file(&history, &rules, judge::Options::default()).ok();
+        again
+            .map(|it| subject::of_run(&history, &it))
+            .filter(|it| self.is_among(it))
+            .unwrap_or(found)
+    }
+}

@@ -1,0 +1,33 @@
+//! Instrumentation of a run that a scenario cannot express. `conform` uses it.
+
+use cluster::net::Rewrite;
+use cluster::system::System;
+use protocol::describe::Describe;
+use workloads::generator::{Generator, Generators};
+
+use super::Prepared;
+
+type Wrap = Box<dyn Fn(Generators) -> Box<dyn Generator> + Send + Sync>;
+
+#[derive(Default)]
+pub struct Hooks {
+    /// Wraps the scenario's workload, anew for each run.
+    pub workload: Option<Wrap>,
+    pub rewrite: Option<Rewrite>,
+    /// Whether killed nodes are never restarted.
+    pub stays_down: bool,
+    /// See [`engine::coordinator::FaultPlan::optional_sites`].
+    pub optional_sites: bool,
+}
+
+impl Prepared {
+    pub fn with_hooks(mut self, hooks: Hooks) -> Prepared {
+        self.hooks = hooks;
+        self
+    }
+
+    /// The system file, the output of `describe`, and the maximum election timeout in milliseconds.
+    pub fn declarations(&self) -> (&System, Option<&Describe>, u64) {
+        (&self.built.system, self.built.describe.as_ref(), self.timing().election_timeout_ms_max)
+    }
+}

@@ -1,0 +1,72 @@
+//! Executes one scenario: resolves its defaults, prepares the system, drives runs and judges them.
+
+mod admission;
+mod antithesis;
+mod api;
+mod availability;
+mod built;
+mod byzantine;
+mod defaults;
+mod derived;
+mod drive;
+mod execute;
+mod faults;
+mod gst;
+mod hooks;
+mod identity;
+pub mod inputs;
+mod links;
+mod maelstrom;
+mod notes;
+mod pace;
+pub mod page;
+mod plan;
+mod prepared;
+mod profile;
+mod recorded;
+mod same_image;
+mod service_names;
+mod setup;
+mod surroundings;
+pub mod symptom;
+mod used_files;
+mod wall_limit;
+mod workloads;
+
+pub use cluster::system::Backend;
+pub use defaults::{make_absolute, resolve, resolve_standalone};
+pub use defaults::{resolve_for_search, resolve_with_origins};
+pub use execute::{Finished, Repeated, RunResult, storage_problem};
+pub use hooks::Hooks;
+pub use identity::FileStamps;
+pub use prepared::Prepared;
+pub use profile::overlaid;
+pub use setup::begins_ns;
+
+/// The scenario or its system is invalid; exit code 2.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct UsageError(pub String);
+
+/// Why a system could not be prepared. Only `conform` distinguishes the cases.
+#[derive(Debug)]
+pub enum SetupError {
+    /// Its `describe` command failed, which breaks the node contract.
+    Describe(String),
+    Usage(UsageError),
+}
+
+impl From<UsageError> for SetupError {
+    fn from(error: UsageError) -> SetupError {
+        SetupError::Usage(error)
+    }
+}
+
+impl From<SetupError> for UsageError {
+    fn from(error: SetupError) -> UsageError {
+        match error {
+            SetupError::Describe(why) => UsageError(why),
+            SetupError::Usage(error) => error,
+        }
+    }
+}

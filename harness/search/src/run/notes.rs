@@ -1,0 +1,74 @@
+//! The notes that precede a run: omitted faults and ignored settings.
+
+use cluster::{nemesis, system};
+use protocol::launch::Disk;
+use results::Settings;
+
+use super::built::Built;
+use super::{Prepared, faults};
+
+impl Prepared {
+    /// Warnings about the system's `[model]`, and about unsupported faults of requested groups.
+    pub fn warnings(&self) -> Vec<String> {
+        let Prepared { scenario, built: Built { system, describe, .. }, .. } = self;
+        let mut warnings = system::model::warnings(&system.model, scenario.nodes);
+        for kind in nemesis::all() {
+            if scenario.faults.iter().any(|name| name == kind.group_name())
+                && !faults::is_unrequested(kind, scenario, system)
+                && let Err(why) = faults::check_fault(kind, scenario, system, describe.as_ref())
+            {
+                warnings.push(format!("not injected: {why}"));
+            }
+        }
+        warnings.extend(faults::unsupported_triggers(scenario, system, describe.as_ref()));
+        warnings.extend(self.idle_byzantine());
+        let ignored = system.commands.iter().flat_map(|it| &it.ignored);
+        warnings.extend(
+            ignored.map(|it| format!("{it} is ignored: it lacks the prefix of a test command")),
+        );
+        if let Some(compose) = &system.compose {
+            let services = system
+                .services(&self.nodes())
+                .into_iter()
+                .map(|(node, name)| format!("{node} is {name}"));
+            warnings.push(Vec::from_iter(services).join(", "));
+            warnings.extend(compose.notes.iter().cloned());
+        }
+        if self.scenario.disk_model.is_some()
+            && (!self.backend().is_traced() || scenario.disk == Disk::Real)
+        {
+            warnings.push("`disk_model` is ignored: it needs power loss in traced lockstep".into());
+        }
+        if scenario.variants.is_some() {
+            warnings.push("`variants` is ignored: it applies to `run --regressions`".into());
+        }
+        warnings
+    }
+
+    /// The opt-in faults of the requested groups that `promises.faults` does not list.
+    pub fn unlisted(&self) -> Vec<&'static str> {
+        let kinds = nemesis::select(&self.scenario.faults).unwrap_or_default().into_iter();
+        let unlisted =
+            kinds.filter(|kind| faults::is_unrequested(kind, &self.scenario, &self.built.system));
+        unlisted.map(|kind| kind.name).collect()
+    }
+
+    /// The faults of the requested groups that are outside the system's model, each with the reason.
+    pub fn left_out(&self) -> &[String] {
+        &self.faults.left_out
+    }
+
+    /// Whether kills of durable nodes keep unsynced writes, so that a missing fsync goes unnoticed.
+    pub fn syncs_go_unseen(&self) -> bool {
+        self.backend().capabilities().disk_faults
+            && self.built.system.model.durable
+            && self.scenario.disk != Disk::Real
+            && !(self.backend().is_traced() && self.built.system.promises.power_loss.is_some())
+            && self.disk(self.scenario.seed.unwrap_or_default()) == Disk::Real
+    }
+
+    /// Whether the scenario sets a date that no program sees.
+    pub fn ignores_date(&self) -> bool {
+        self.scenario.date != Settings::default().date && !self.backend().is_traced()
+    }
+}

@@ -1,0 +1,226 @@
+//! The outcome of a soak, and whether one without failures has tested enough to pass.
+
+use judge::triage::attribution::Standing;
+use judge::triage::known::Day;
+use judge::triage::recurrence::Presence;
+use judge::triage::statistics::Counts;
+use results::exit_code;
+
+use super::tally::Tally;
+
+/// The fraction of runs that known failures may leave untested, unless `--max-undecided` is higher.
+/// A known crash leaves each run that it hits untested, so under the usual limit a soak could never
+/// accept such a crash. The same fraction may be vacuous because the search chose their faults.
+const UNTESTED_MAX: f64 = 0.5;
+
+/// The overall result of a soak, which determines its exit code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// Every failure is accepted or fixed, and the [`Criteria`] are met.
+    Passed,
+    /// A failure is neither accepted nor fixed. An expired entry accepts nothing.
+    Failed,
+    /// The nodes never served, or the configuration is invalid.
+    NeverServed,
+    /// Too little was tested, for example because too many runs are undecided.
+    Undecided,
+    HarnessFailed,
+}
+
+impl Outcome {
+    pub fn exit_code(self) -> u8 {
+        match self {
+            Outcome::Passed => exit_code::VALID,
+            Outcome::Failed => exit_code::VIOLATION,
+            Outcome::NeverServed => exit_code::USAGE,
+            Outcome::Undecided => exit_code::UNKNOWN,
+            Outcome::HarnessFailed => exit_code::HARNESS_FAILURE,
+        }
+    }
+
+    /// The outcome with this exit code.
+    pub fn of(code: u8) -> Outcome {
+        use Outcome::{Failed, NeverServed, Passed, Undecided};
+        let all = [Passed, Failed, NeverServed, Undecided];
+        all.into_iter().find(|it| it.exit_code() == code).unwrap_or(Outcome::HarnessFailed)
+    }
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Outcome::Passed => "passed",
+            Outcome::Failed => "failed",
+            Outcome::NeverServed => "never-served",
+            Outcome::Undecided => "undecided",
+            Outcome::HarnessFailed => "harness-failed",
+        }
+    }
+}
+
+/// `--max-undecided`, `--min-runs` and `--allow-doubts`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct Criteria {
+    /// Maximum fraction of undecided runs.
+    pub undecided_max: f64,
+    /// Minimum number of decided runs of the current version.
+    pub runs_min: u64,
+    pub allows_doubts: bool,
+}
+
+impl Criteria {
+    /// The number of undecided runs that are exempt from `--max-undecided` because a fault group
+    /// had no effect. `--max-undecided 0` exempts none.
+    pub fn ineffective_runs(self, tally: &Tally) -> u64 {
+        if self.undecided_max > 0.0 { tally.ineffective_runs() } else { 0 }
+    }
+
+    /// The number of vacuous branches and runs of episodes that are exempt from `--max-undecided`.
+    pub fn searched_runs(tally: &Tally) -> u64 {
+        tally.vacuous_branches.min((UNTESTED_MAX * tally.counts.runs as f64) as u64)
+    }
+
+    /// Describes the first unmet criterion. If `is_complete`, every cell needs a decided run.
+    pub fn unmet(self, tally: &Tally, is_complete: bool) -> Option<String> {
+        let Counts { runs, undecided, harness_failed, .. } = tally.counts;
+        if runs == 0 {
+            return Some(
+                "no run finished (the soak must last longer than --time-limit)".to_owned(),
+            );
+        }
+
+        if let Some(problem) = tally.suspicions.as_ref().and_then(|it| it.base_problem()) {
+            return Some(problem);
+        }
+
+        let exempt = Criteria::searched_runs(tally) + self.ineffective_runs(tally);
+        let open = undecided + tally.known_undecided - exempt;
+        if open as f64 > self.undecided_max * (runs - exempt) as f64 {
+            // The exempt runs are vacuous ones.
+            let (kind, set) = tally.undecided.iter().max_by_key(|(kind, set)| {
+                let is_vacuous = kind.checks.iter().any(|it| it == "vacuity");
+                set.count.saturating_sub(if is_vacuous { exempt } else { 0 })
+            })?;
+            return Some(format!(
+                "{open} of {runs} runs are undecided, more than --max-undecided allows; most often {}, \
+                 first with seed {}: {}",
+                kind.checks.join(", "),
+                set.first.seed_text(),
+                set.first.reason
+            ));
+        }
+
+        let untested = tally.untested_runs();
+        if untested as f64 > self.undecided_max.max(UNTESTED_MAX) * runs as f64 {
+            let failures = if tally.suspicions.is_some() { "failures" } else { "known failures" };
+            return Some(format!(
+                "{failures} left nearly nothing tested in {untested} of {runs} runs: fix them, \
+                 or avoid the faults and operations that trigger them"
+            ));
+        }
+
+        let decided = runs - undecided - harness_failed - untested;
+        let decided = tally.night.decided_current().unwrap_or(decided);
+        if decided < self.runs_min {
+            return Some(format!(
+                "--min-runs requires {} decided runs, and this version of the system has {decided}",
+                self.runs_min
+            ));
+        }
+        if let Some(version) = tally.night.untested() {
+            return Some(format!("the system changed, and version {version} has no decided run"));
+        }
+
+        let faultless = tally.cells.iter().filter(|cell| cell.lacks_faults()).count();
+        if faultless > 0 {
+            let place = match tally.cells.len() {
+                1 => String::new(),
+                cells => format!(" in {faultless} of {cells} combinations"),
+            };
+            return Some(format!(
+                "faults were asked for, but none took effect{place}: soak longer, lower \
+                 --fault-interval, select faults that apply to this system, or say --faults none"
+            ));
+        }
+
+        let (empty, cells) = (tally.cells_undecided(), tally.cells.len());
+        (is_complete && self.undecided_max < 1.0 && empty > 0)
+            .then(|| format!("{empty} of {cells} combinations have no decided run"))
+    }
+}
+
+impl Tally {
+    /// The outcome on the given day. `is_complete` is as for [`Criteria::unmet`].
+    pub fn outcome(&self, today: Day, criteria: Criteria, is_complete: bool) -> Outcome {
+        let has = |presence| self.groups.values().any(|it| self.presence(it, today) == presence);
+        let change = self.suspicions.as_ref();
+        let is_blamed = change.is_some_and(|it| it.has(Standing::Introduced));
+        let is_cleared = change
+            .is_none_or(|all| all.signatures().all(|it| all.passes(it, criteria.allows_doubts)));
+
+        if has(Presence::Present) || is_blamed {
+            Outcome::Failed
+        } else if self.counts.harness_failed > 0 {
+            Outcome::HarnessFailed
+        } else if has(Presence::Undecided)
+            || !is_cleared
+            || criteria.unmet(self, is_complete).is_some()
+        {
+            Outcome::Undecided
+        } else {
+            Outcome::Passed
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::soak::testing::DEFAULTS;
+
+    #[test]
+    fn a_cell_that_asks_for_faults_needs_an_effective_one() {
+        use super::super::log::{FaultTally, Record};
+        use super::super::plan::{Shard, tests::plan};
+        use crate::soak::testing::record;
+        use results::Overall::{Unknown, Valid};
+
+        let passes = |faults: &str, runs: &[(_, Option<u64>)]| {
+            let mut plan = plan(1, None, Shard::WHOLE);
+            plan.cells[0].scenario.faults = vec![faults.to_owned()];
+            let mut tally = Tally::of(&plan, Default::default());
+            for (run, (verdict, effective)) in (0..).zip(runs) {
+                let counts =
+                    |effective| ("kill-one".to_owned(), FaultTally { injected: 1, effective });
+                let faults = effective.map(|it| [counts(it)].into());
+                tally.add(&Record { faults, ..record(run, *verdict, &[]) }, "");
+            }
+            Criteria { undecided_max: 1.0, ..DEFAULTS }.unmet(&tally, false).is_none()
+        };
+        assert!(passes("all", &[(Valid, Some(0)), (Valid, Some(1))]));
+        assert!(!passes("all", &[(Valid, Some(0)), (Valid, Some(0))]));
+        assert!(!passes("all", &[(Valid, Some(0)), (Unknown, Some(1))]));
+        assert!(passes("none", &[(Valid, Some(0))]));
+        assert!(passes("all", &[(Valid, None)]), "saved without fault counts");
+    }
+
+    #[test]
+    fn vacuous_branches_are_exempt_from_the_limit_up_to_half_of_the_runs() {
+        use crate::guide::Origin;
+        use crate::soak::testing::record;
+        use results::Overall::{Unknown, Valid};
+
+        let passes = |origin: Option<Origin>, check: &str, runs| {
+            let mut tally = Tally::new(1, Default::default());
+            tally.add(&record(0, Valid, &[]), "");
+            for run in 1..=runs {
+                let mut open = record(run, Unknown, &[]);
+                (open.origin, open.undecided) = (origin.clone(), vec![check.to_owned()]);
+                tally.add(&open, "");
+            }
+            DEFAULTS.unmet(&tally, true).is_none()
+        };
+        assert!(passes(Some(Origin::fresh(1)), "vacuity", 1));
+        assert!(!passes(Some(Origin::fresh(1)), "vacuity", 2));
+        assert!(!passes(None, "vacuity", 1));
+        assert!(!passes(Some(Origin::fresh(1)), "liveness", 1));
+    }
+}
