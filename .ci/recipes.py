@@ -30,7 +30,7 @@ def main() -> int:
         for file in subprocess.check_output(["git", "ls-files"], cwd=ROOT, text=True).splitlines():
             (copy / file).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(ROOT / file, copy / file, follow_symlinks=False)
-        insert(copy / "harness/cluster/src/nemesis/pause.rs", r" KINDS: .* = &\[", fault)
+        insert(copy / "harness/cluster/src/nemesis/kinds/pause.rs", r" KINDS: .* = &\[", fault)
         invariants = copy / "checker/src/invariants"
         (invariants / "own_term_entries.rs").write_text(rule)
         insert(invariants / "mod.rs", r"^mod node_state;", "mod own_term_entries;")

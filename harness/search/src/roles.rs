@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use cluster::manifest::Manifest;
-use cluster::nemesis::stall;
+use cluster::nemesis::kinds::stall;
 use protocol::NodeId;
 use results::scenario::Mode;
 use results::script::{EventTrigger, Roles, ScriptedFault, scripted_faults};

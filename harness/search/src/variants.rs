@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use cluster::manifest::Manifest;
-use cluster::nemesis::stage;
+use cluster::nemesis::schedule::stage;
 use judge::causes::{causes, every_cause};
 use judge::finding::Finding;
 use judge::signature::Signature;

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use judge::triage::attribution::Standing;
 use search::change::report::{Fact, Report};
-use search::soak::change::{ChangeSummary, DESCRIBED_MAX};
+use search::soak::reports::change::{ChangeSummary, DESCRIBED_MAX};
 
 use super::output::{BOLD, RED, YELLOW};
 use super::text::{Page, plain};

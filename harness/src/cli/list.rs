@@ -90,9 +90,9 @@ pub fn main(arguments: &Arguments) -> u8 {
                 })
             })
             .collect(),
-        What::Moments => nemesis::moments::all()
+        What::Moments => nemesis::schedule::moments::all()
             .map(|moment| {
-                let trigger = nemesis::moments::trigger_of(moment);
+                let trigger = nemesis::schedule::moments::trigger_of(moment);
                 json!({ "name": moment.name, "when": trigger, "summary": moment.summary })
             })
             .collect(),

@@ -123,7 +123,7 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
                 && let Some(seeds) = seeds.take_if(|it| it.end - it.start == 1) =>
         {
             let shards = search::soak::merge::find(&[soak.into()]).map_err(usage)?;
-            search::soak::repeat::scenario(soak, &shards, seeds.start).map_err(usage)?
+            search::soak::reports::repeat::scenario(soak, &shards, seeds.start).map_err(usage)?
         }
         Some(soak) if soak.join("plan.json").exists() => {
             return Err(usage("name one run of this soak with --seed").into());

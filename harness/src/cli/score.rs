@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use cluster::host::machine;
-use cluster::nemesis::heuristics;
+use cluster::nemesis::schedule::heuristics;
 use cluster::words::{plural, shown};
 use results::{Span, exit_code, write_atomically};
 use search::executor;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use cluster::nemesis::follow_up::log_uniform;
+use cluster::nemesis::kinds::stall::{LENGTH_FACTOR, Stalls, Trap};
 use cluster::nemesis::schedule::Pace;
-use cluster::nemesis::stall::{LENGTH_FACTOR, Stalls, Trap};
+use cluster::nemesis::schedule::follow_up::log_uniform;
 use tracer::SiteWatch;
 use workloads::random::Stream;
 

@@ -7,8 +7,16 @@ use results::fault_log::FaultParams;
 use serde_json::{Map, Value as Json};
 
 use super::effects::{self, LinkEffects};
-use super::membership::{self, Members};
-use super::{Damage, FaultKind, clock, damage, disk, kill, lie, process, stall, twins};
+use super::kinds::clock;
+use super::kinds::damage;
+use super::kinds::disk;
+use super::kinds::kill;
+use super::kinds::lie;
+use super::kinds::membership::{self, Members};
+use super::kinds::process;
+use super::kinds::stall;
+use super::kinds::twins;
+use super::{Damage, FaultKind};
 pub use crate::time::ClockSetting;
 
 /// The effect of a fault, from injection to healing.

@@ -5,7 +5,9 @@ use protocol::NodeId;
 use results::fault_group::Group;
 use serde_json::{Map, Value as Json};
 
-use super::{effects, flap, membership};
+use super::effects;
+use super::kinds::flap;
+use super::kinds::membership;
 use crate::net::Effect;
 
 /// A set of nodes, one bit per index. A cluster has at most 63 nodes.

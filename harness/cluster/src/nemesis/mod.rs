@@ -6,50 +6,17 @@
 //! [`plan_from_params`] rebuilds the plan for a replay.
 
 mod action;
-pub mod adversary;
-pub mod availability;
-mod client_links;
-pub mod clock;
-pub mod confirmation;
-mod damage;
-pub mod disk;
-mod drop;
-mod due;
 mod effects;
 pub mod episode;
-pub mod finale;
-pub mod flap;
-pub mod focus;
-pub mod follow_up;
-pub mod heuristics;
 mod hooks;
 pub mod impact;
-mod kill;
-pub mod lie;
-mod membership;
-mod messages;
-pub mod mitm;
-pub mod moments;
+pub mod kinds;
 pub mod needs;
-pub mod operators;
-mod partition;
-mod pause;
 mod planning;
-pub mod process;
-pub mod relay;
-mod restart;
-mod ring;
 pub mod roles;
 pub mod schedule;
-pub mod stage;
-pub mod stall;
 mod support;
 pub mod targets;
-mod tcp;
-mod transfer;
-pub mod twins;
-pub mod upgrade;
-mod zones;
 
 use protocol::NodeId;
 use results::fault_group::Group;
@@ -61,12 +28,12 @@ use crate::net::Effect;
 use crate::system::Byzantine;
 use crate::time::Nanos;
 pub use action::{ClockSetting, FaultAction, HaltPoint};
-pub use damage::{Damage, DamageKind};
 pub use hooks::{Context, Hooks};
-pub use kill::HALT_KEYS;
-pub use membership::{Members, removes_several};
+pub use kinds::damage::{Damage, DamageKind};
+pub use kinds::kill::HALT_KEYS;
+pub use kinds::membership::{Members, removes_several};
+pub use kinds::restart::Restart;
 pub use planning::restrict_to_live;
-pub use restart::Restart;
 
 #[derive(Debug)]
 pub struct FaultKind {
@@ -212,7 +179,7 @@ pub struct View<'a> {
     /// The maximum offset of a clock from the run's time; `None`: unbounded.
     pub clock_error_max: Option<Nanos>,
     /// The adversarial scheduler's knowledge of the protocol.
-    pub aim: adversary::Aim,
+    pub aim: kinds::adversary::Aim,
 }
 
 /// A node as a fault sees it.
@@ -226,7 +193,7 @@ pub struct NodeView {
     /// The index of the last entry that the node is known to have applied.
     pub applied: u64,
     /// Its processes, if it has several.
-    pub processes: Vec<process::ProcessView>,
+    pub processes: Vec<kinds::process::ProcessView>,
 }
 
 /// A fault with all its choices resolved.
@@ -276,7 +243,7 @@ pub fn plan_from_params(
     params: &Map<String, Json>,
 ) -> Result<Option<Plan>, String> {
     let action = FaultAction::read(kind, targets, params)?;
-    if kind.name == flap::KIND.name && flap::read(params)?.is_none() {
+    if kind.name == kinds::flap::KIND.name && kinds::flap::read(params)?.is_none() {
         return Ok(None);
     }
     Ok(action.map(|action| Plan { targets: targets.to_vec(), params: params.clone(), action }))
@@ -289,26 +256,26 @@ pub struct Skip(pub String);
 /// Every kind of fault, grouped.
 pub fn all() -> Vec<&'static FaultKind> {
     [
-        kill::KINDS,
-        damage::KINDS,
-        disk::KINDS,
-        pause::KINDS,
-        &[stall::KIND],
-        partition::KINDS,
-        &[flap::KIND, ring::KIND],
-        drop::KINDS,
-        &[zones::KIND],
-        messages::KINDS,
-        tcp::KINDS,
-        client_links::KINDS,
-        clock::KINDS,
-        transfer::KINDS,
-        membership::KINDS,
-        restart::KINDS,
-        upgrade::KINDS,
-        process::KINDS,
-        &[adversary::KIND, twins::KIND, lie::KIND, mitm::KIND],
-        &operators::kinds(),
+        kinds::kill::KINDS,
+        kinds::damage::KINDS,
+        kinds::disk::KINDS,
+        kinds::pause::KINDS,
+        &[kinds::stall::KIND],
+        kinds::partition::KINDS,
+        &[kinds::flap::KIND, kinds::ring::KIND],
+        kinds::drop::KINDS,
+        &[kinds::zones::KIND],
+        kinds::messages::KINDS,
+        kinds::tcp::KINDS,
+        kinds::client_links::KINDS,
+        kinds::clock::KINDS,
+        kinds::transfer::KINDS,
+        kinds::membership::KINDS,
+        kinds::restart::KINDS,
+        kinds::upgrade::KINDS,
+        kinds::process::KINDS,
+        &[kinds::adversary::KIND, kinds::twins::KIND, kinds::lie::KIND, kinds::mitm::KIND],
+        &kinds::operators::kinds(),
     ]
     .concat()
 }
@@ -342,14 +309,14 @@ pub fn unknown(name: &str, others: &[&'static str]) -> String {
 /// A name is unknown.
 pub fn select(names: &[String]) -> Result<Vec<&'static FaultKind>, String> {
     let all = all();
-    for name in names.iter().map(|it| it.strip_prefix(heuristics::OFF).unwrap_or(it)) {
+    for name in names.iter().map(|it| it.strip_prefix(schedule::heuristics::OFF).unwrap_or(it)) {
         let known = name == "all" || name == "none" || all.iter().any(|kind| kind.is_called(name));
         if !known {
             return Err(unknown(name, &["all", "none"]));
         }
     }
 
-    let omitted = || names.iter().filter_map(|it| it.strip_prefix(heuristics::OFF));
+    let omitted = || names.iter().filter_map(|it| it.strip_prefix(schedule::heuristics::OFF));
     let is_selected = |kind: &&FaultKind| {
         (are_all(names) || names.iter().any(|it| it == "all" || kind.is_called(it)))
             && !omitted().any(|it| it == "all" || kind.is_called(it))
@@ -364,7 +331,8 @@ pub fn select(names: &[String]) -> Result<Vec<&'static FaultKind>, String> {
 
 /// Whether these names leave the choice of faults to whitewater.
 pub fn are_all(names: &[String]) -> bool {
-    !names.is_empty() && names.iter().all(|it| it == "all" || it.starts_with(heuristics::OFF))
+    !names.is_empty()
+        && names.iter().all(|it| it == "all" || it.starts_with(schedule::heuristics::OFF))
 }
 
 #[cfg(test)]
@@ -393,7 +361,7 @@ mod tests {
                 up: true,
                 paused: false,
                 applied: i as u64,
-                processes: vec![process::ProcessView { name: "main".into(), hit: None }],
+                processes: vec![kinds::process::ProcessView { name: "main".into(), hit: None }],
             })
             .collect()
     }
@@ -415,7 +383,7 @@ mod tests {
             previous_leader: None,
             trigger_node: None,
             clock_error_max: None,
-            aim: adversary::Aim::default(),
+            aim: kinds::adversary::Aim::default(),
         }
     }
 
@@ -445,7 +413,7 @@ mod tests {
         for n in 3..=7 {
             let nodes = nodes(n);
             for kind in all() {
-                let trigger_node = stall::is_stall(kind).then_some(1);
+                let trigger_node = kinds::stall::is_stall(kind).then_some(1);
                 let view = View { trigger_node, ..view(&nodes, Some(0)) };
                 for counter in 0..50 {
                     let plan = (kind.plan)(&view, &mut Stream::new(1, kind.name).at(counter))

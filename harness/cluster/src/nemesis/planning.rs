@@ -6,9 +6,10 @@ use results::link::Link;
 use serde_json::Value as Json;
 use workloads::random::Draw;
 
+use super::kinds::twins;
+use super::schedule::confirmation;
 use super::{
-    Context, FaultAction, FaultKind, NodeView, Plan, Restart, Skip, View, confirmation,
-    plan_from_params, twins,
+    Context, FaultAction, FaultKind, NodeView, Plan, Restart, Skip, View, plan_from_params,
 };
 
 /// Parameters that only describe the `links` of a fault.

@@ -6,16 +6,27 @@
 //! Intervals and durations are random, so a run has both overlapping faults and quiet periods.
 //! Kinds are dealt from a deck that is reshuffled when empty, so a long enough run injects each.
 
+pub mod availability;
+pub mod confirmation;
+pub(crate) mod due;
+pub mod finale;
+pub mod focus;
+pub mod follow_up;
+pub mod heuristics;
+pub mod moments;
+pub mod relay;
+pub mod stage;
+
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use workloads::random::{Draw, Stream};
 
 use super::FaultKind;
-pub use super::due::{Due, DueMoment, Pace, Turn};
-use super::heuristics::{Heuristic, Heuristics};
-use super::moments::{Moment, consequences_of, ended_by, joined_at};
-use super::relay::Relay;
+pub use super::schedule::due::{Due, DueMoment, Pace, Turn};
+use super::schedule::heuristics::{Heuristic, Heuristics};
+use super::schedule::moments::{Moment, consequences_of, ended_by, joined_at};
+use super::schedule::relay::Relay;
 
 /// Intervals and durations are uniform in this range, in percent of their mean.
 const SPREAD_PERCENT: std::ops::Range<u64> = 25..176;
@@ -300,7 +311,7 @@ mod tests {
 
     #[test]
     fn moments_change_neither_times_nor_kinds() {
-        let moments: Vec<&Moment> = super::super::moments::of_family("raft");
+        let moments: Vec<&Moment> = super::moments::of_family("raft");
         let plain = schedule(1, 14, pace(60), &[]);
         let waiting = schedule(1, 14, pace(60), &moments);
         let same = plain.iter().zip(&waiting).filter(|(a, b)| a.at == b.at && a.kind == b.kind);
@@ -316,7 +327,7 @@ mod tests {
 
     #[test]
     fn some_faults_wait_for_a_consequence_of_the_previous_one() {
-        let moments = super::super::moments::of_family("raft");
+        let moments = super::moments::of_family("raft");
         let kinds = super::super::select(&["membership".into()]).unwrap();
         let drawn = schedule(1, kinds.len(), pace(600), &moments);
         let schedule = super::schedule(1, kinds.len(), pace(600), &moments);

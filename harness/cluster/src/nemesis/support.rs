@@ -41,7 +41,8 @@ impl FaultKind {
     /// Whether the fault needs separate links for each client. Losing replies is the exception
     /// among the client-link faults, because it also works on a shared link.
     pub fn needs_client_links(&self) -> bool {
-        self.group == Some(Group::ClientLinks) && self.name != super::client_links::LOSE_REPLY
+        self.group == Some(Group::ClientLinks)
+            && self.name != super::kinds::client_links::LOSE_REPLY
     }
 
     /// The names of the backends that support it.

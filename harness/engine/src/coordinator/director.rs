@@ -10,12 +10,13 @@ mod race;
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
+use cluster::nemesis::FaultKind;
 use cluster::nemesis::episode::{
     self, IDLE, Log, Menu, OUTAGE, Outage, Played, RECOVERIES, REQUEST, RESTARTS, Recovery, SURVEY,
     Scales, TRANSFER, Victim,
 };
-use cluster::nemesis::moments::{Condition, Seen};
-use cluster::nemesis::{FaultKind, stall};
+use cluster::nemesis::kinds::stall;
+use cluster::nemesis::schedule::moments::{Condition, Seen};
 use cluster::net::FaultId;
 use protocol::NodeId;
 use results::fault_log::Cause;

@@ -6,7 +6,7 @@
 use cluster::host::guardian::{ExitStatus, NodeSignal};
 use cluster::host::supervisor::Request;
 use cluster::manifest::{Absences, LivenessFailure, NodeAnswers};
-use cluster::nemesis::moments::{Condition, SiteVisit};
+use cluster::nemesis::schedule::moments::{Condition, SiteVisit};
 use cluster::net::{FaultCounters, FaultId, LinkTable};
 use protocol::NodeId;
 use protocol::any::{AnyReply, AnyRequest};

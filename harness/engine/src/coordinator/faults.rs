@@ -6,10 +6,12 @@ mod evidence;
 mod hangs;
 mod injection;
 mod majority;
+pub(crate) mod pending_fault;
 mod planning;
 mod quiet;
 mod records;
 mod respite;
+pub(crate) mod restarts;
 mod slow_syncs;
 mod source;
 mod stages;
@@ -21,12 +23,12 @@ mod tolerance;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use cluster::nemesis::flap::Flap;
 use cluster::nemesis::impact::Impact;
-use cluster::nemesis::moments::{Condition, Seen};
+use cluster::nemesis::kinds::flap::Flap;
+use cluster::nemesis::kinds::stall::{self, Stalls};
+use cluster::nemesis::kinds::twins::Rounds;
 use cluster::nemesis::schedule::Turn;
-use cluster::nemesis::stall::{self, Stalls};
-use cluster::nemesis::twins::Rounds;
+use cluster::nemesis::schedule::moments::{Condition, Seen};
 use cluster::nemesis::{self, FaultKind};
 use cluster::net::{Effect, FaultId, Link, LinkTable};
 use protocol::NodeId;
@@ -37,12 +39,12 @@ use results::scenario::Branch;
 use workloads::random::Stream;
 
 use super::event::{Action, Armed, ClockSetting, Nanos, client_name, nanos};
+use super::faults::pending_fault::{FaultQueue, PendingFault};
+use super::faults::restarts::Restarts;
 use super::limits;
 use super::nodes::{Node, Nodes, Process};
 use super::operator::{Actions, Operator};
-use super::pending_fault::{FaultQueue, PendingFault};
 use super::plan::{ClientPlan, FaultPlan, Schedule};
-use super::restarts::Restarts;
 use records::{event_of, skip};
 use source::Source;
 use stalls::Traps;
@@ -363,7 +365,8 @@ impl Faults {
             EffectState::ExtendedUntil(last) => last,
         };
 
-        let longest = self.plan.schedule.confirmation().map(nemesis::confirmation::extended_max);
+        let longest =
+            self.plan.schedule.confirmation().map(nemesis::schedule::confirmation::extended_max);
         let last = longest.map_or(last, |max| last.min(fault.since.saturating_add(nanos(max))));
         if now >= last {
             return false;

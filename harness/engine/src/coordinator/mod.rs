@@ -7,56 +7,27 @@
 //! A run has five stages: startup, until the cluster serves; the workload under faults; recovery,
 //! with all faults healed and the workload still running; final reads of every live key; shutdown.
 
-mod aim;
-mod answers;
-mod client;
-mod clients;
-mod command_service;
-mod commands;
-mod conclusion;
-mod continuity;
+mod compare;
 mod director;
 pub mod event;
-mod exits;
 mod faults;
-mod host_load;
-mod lie_requests;
 mod limits;
-mod lost_data;
-mod lulls;
 mod nodes;
-mod op_script;
-mod op_source;
 mod operator;
-mod overdue;
-mod pacing;
-mod pending_fault;
 mod phases;
 mod plan;
-mod positions;
-mod recovery;
-mod rejoin;
-mod replicas;
-mod restarts;
-mod roll_call;
-mod rounds;
-mod selection;
-mod silence;
+mod progress;
 mod startup;
-mod successes;
-mod support;
 #[cfg(test)]
 mod tests;
-mod totals;
-mod transient;
-mod unclear;
+mod workload;
 
 use std::time::Duration;
 
 use cluster::manifest::BreachKind::{self, Malformed};
 use cluster::manifest::Quirks;
-use cluster::nemesis::heuristics::Heuristic;
-use cluster::nemesis::moments::Seen;
+use cluster::nemesis::schedule::heuristics::Heuristic;
+use cluster::nemesis::schedule::moments::Seen;
 use cluster::system::model;
 use protocol::NodeId;
 use protocol::any::AnyReply;
@@ -66,28 +37,28 @@ use results::scenario::Branch;
 use tracer::SiteWatch;
 use workloads::generator::Generators;
 
-use aim::Aim;
-use clients::Clients;
-use continuity::Continuity;
+use compare::continuity::Continuity;
+use compare::replicas::Replicas;
+use compare::rounds::Rounds;
 use director::{Cluster, Director};
 use event::{Action, Armed, Ending, Event, Invoke, Nanos, Note, Traffic, nanos};
-use exits::Exits;
-pub use exits::{ExitRule, end_of_log};
 use faults::Faults;
-use host_load::HostLoad;
 pub use limits::{ORDERLY_STOP, OVERDUE_MAX};
 use nodes::Nodes;
+use nodes::exits::Exits;
+pub use nodes::exits::{ExitRule, end_of_log};
 use phases::Phase;
 pub use plan::{
     ActionPlan, ClientPlan, ExitPlan, FaultPlan, Plan, RecoveryPlan, RoundsPlan, Schedule, SqlPlan,
 };
-pub use positions::position_in;
-use replicas::Replicas;
-use rounds::Rounds;
-pub use selection::Selection;
+use progress::host_load::HostLoad;
 use startup::Startup;
-use support::Support;
-pub use totals::Totals;
+use workload::aim::Aim;
+use workload::clients::Clients;
+pub use workload::positions::position_in;
+pub use workload::selection::Selection;
+use workload::support::Support;
+pub use workload::totals::Totals;
 
 /// The state machine of one run.
 pub struct Coordinator {
@@ -104,7 +75,7 @@ pub struct Coordinator {
 
     workload: Generators,
     clients: Clients,
-    commands: Option<commands::Scheduler>,
+    commands: Option<workload::commands::Scheduler>,
     rounds: Option<Rounds>,
     aim: Option<Aim>,
     /// Detects an unsupported workload. `None` after an unexpected exit, so that a configuration
@@ -121,8 +92,8 @@ pub struct Coordinator {
     /// Present if nodes support `local-read`.
     replicas: Option<Replicas>,
     continuity: Continuity,
-    silence: Option<silence::Account>,
-    roll_call: Option<roll_call::RollCall>,
+    silence: Option<progress::silence::Account>,
+    roll_call: Option<progress::roll_call::RollCall>,
     /// Whether a wait after the last heal has reached its limit, so that stacks may be of use.
     seems_stuck: bool,
     is_deterministic: bool,
@@ -181,11 +152,11 @@ impl Coordinator {
                 is_early: plan.starts_early,
             },
             breaches: Breaches::default(),
-            commands: commands::Scheduler::new(&plan),
+            commands: workload::commands::Scheduler::new(&plan),
             rounds: Rounds::new(&plan),
             continuity: Continuity::new(&plan),
-            silence: silence::Account::new(&plan),
-            roll_call: roll_call::RollCall::new(&plan),
+            silence: progress::silence::Account::new(&plan),
+            roll_call: progress::roll_call::RollCall::new(&plan),
             seems_stuck: false,
             is_deterministic: plan.is_deterministic,
             aim: aims.then(|| Aim::new(seed, &plan.faults.moments)),

@@ -2,9 +2,12 @@
 
 mod byzantine;
 mod elections;
+pub(crate) mod exits;
+pub(crate) mod lost_data;
 mod processes;
 mod storage;
 mod surveys;
+pub(crate) mod transient;
 
 use std::collections::BTreeSet;
 

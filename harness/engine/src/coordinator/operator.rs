@@ -11,6 +11,8 @@
 //! after a node has confirmed it.
 
 mod actions;
+pub(crate) mod lie_requests;
+pub(crate) mod rejoin;
 
 use std::collections::BTreeMap;
 
@@ -28,10 +30,10 @@ use serde::Deserialize as _;
 use serde_json::{Map, Value as Json, json};
 
 use super::event::{Action, ClientIndex, Evidence, Nanos, nanos};
-use super::lie_requests::LieRequests;
 use super::limits;
 use super::nodes::ms;
-use super::rejoin::Rejoin;
+use super::operator::lie_requests::LieRequests;
+use super::operator::rejoin::Rejoin;
 pub use actions::Actions;
 use actions::StepResult;
 

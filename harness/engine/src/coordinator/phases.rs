@@ -10,16 +10,16 @@ use cluster::manifest::LivenessFailure::{Membership, UnresponsiveNode};
 use protocol::NodeId;
 
 use super::Coordinator;
-use super::client::TargetedOp;
+use super::compare::replicas::Replicas;
+use super::compare::rounds::{Context, Goal, Rounds};
 use super::director::Director;
 use super::event::{Action, Ending, Nanos, Note, Report, nanos};
 use super::limits;
 use super::nodes::{Node, Process};
-use super::recovery::RecoveryWait;
-use super::replicas::Replicas;
-use super::rounds::{Context, Goal, Rounds};
-use super::silence::Account;
-use super::support::Support;
+use super::progress::recovery::RecoveryWait;
+use super::progress::silence::Account;
+use super::workload::client::TargetedOp;
+use super::workload::support::Support;
 
 pub(super) enum Phase {
     /// Nodes start and elect a leader.

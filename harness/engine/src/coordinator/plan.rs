@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use checker::families::{Confirmation, Family, Progress};
 use cluster::manifest::{Quirks, Quorum};
-use cluster::nemesis::availability::Terms;
-use cluster::nemesis::heuristics::Heuristics;
-use cluster::nemesis::moments::Moment;
+use cluster::nemesis::FaultKind;
 use cluster::nemesis::schedule::Pace;
-use cluster::nemesis::{FaultKind, stage};
+use cluster::nemesis::schedule::availability::Terms;
+use cluster::nemesis::schedule::heuristics::Heuristics;
+use cluster::nemesis::schedule::moments::Moment;
+use cluster::nemesis::schedule::stage;
 use cluster::system::api::Api;
 use cluster::system::{Action, Byzantine, Membership, System};
 use protocol::NodeId;
@@ -106,7 +107,7 @@ pub struct FaultPlan {
     /// Whether nodes can be killed between two effects of a step.
     pub can_halt: bool,
     /// The protocol knowledge of the `adversary` fault.
-    pub aim: cluster::nemesis::adversary::Aim,
+    pub aim: cluster::nemesis::kinds::adversary::Aim,
     /// The maximum clock offset of each fault kind that has a limit.
     pub clock_errors_max: BTreeMap<&'static str, Nanos>,
     /// The hosts of test services, which get network faults only.
@@ -275,7 +276,7 @@ impl FaultPlan {
     /// injected during one.
     pub(super) fn is_recovery(&self, kind: &FaultKind) -> bool {
         let mut names = self.membership.iter().flat_map(|it| &it.recoveries);
-        names.any(|name| name == cluster::nemesis::operators::request(kind))
+        names.any(|name| name == cluster::nemesis::kinds::operators::request(kind))
     }
 }
 

@@ -3,7 +3,7 @@
 //! A violation is a message whose authentication tag was valid under the harness's own key, so it
 //! cannot be a false alarm.
 
-use cluster::nemesis::mitm;
+use cluster::nemesis::kinds::mitm;
 use cluster::words::plural;
 use results::evidence::Evidence;
 use results::fault_log::{FaultCounters, FaultEvidence};

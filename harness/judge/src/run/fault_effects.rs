@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster::nemesis::disk::DISK_STALL;
-use cluster::nemesis::heuristics::Heuristic;
-use cluster::nemesis::stall;
+use cluster::nemesis::kinds::disk::DISK_STALL;
+use cluster::nemesis::kinds::stall;
+use cluster::nemesis::schedule::heuristics::Heuristic;
 use results::fault_log::FaultEvidence::Acted;
 use results::fault_log::SkipReason;
 use results::vacuity::count_faults;

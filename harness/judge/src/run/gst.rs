@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 
-use cluster::nemesis::adversary::KIND;
+use cluster::nemesis::kinds::adversary::KIND;
 use results::fault_log::{FaultEvidence, LinkEffect};
 use results::gst::{Period, STAT};
 use results::{FaultEvent, FaultOp, RunDir};

@@ -40,7 +40,7 @@ use checker::model::ModelKind;
 use checker::transactions::{Level, Requirement};
 use checker::verdict::Verdict;
 use cluster::manifest::Manifest;
-use cluster::nemesis::confirmation;
+use cluster::nemesis::schedule::confirmation;
 use cluster::programs;
 use results::coverage::{self, Scanned};
 use results::evidence::Evidence;

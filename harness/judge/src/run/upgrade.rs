@@ -1,7 +1,7 @@
 //! `upgrade`: a requested rollout reached every node.
 
 use cluster::manifest::Manifest;
-use cluster::nemesis::upgrade::{BACK, FORWARD};
+use cluster::nemesis::kinds::upgrade::{BACK, FORWARD};
 use protocol::NodeId;
 use results::fault_log::FaultEvidence::Switched;
 use results::{Check, CheckVerdict, FaultEvent};

@@ -1,6 +1,6 @@
 //! What repeats a run.
 
-use cluster::nemesis::heuristics::{Heuristic, OFF};
+use cluster::nemesis::schedule::heuristics::{Heuristic, OFF};
 use cluster::system::api::{DENSE_LENGTH, DENSE_RATE};
 use results::Settings;
 use results::scenario::{Branch, Episode};

@@ -18,8 +18,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use cluster::nemesis::episode::Log;
-use cluster::nemesis::follow_up::{log_uniform, shortly};
-use cluster::nemesis::heuristics::{Heuristic, Heuristics, OFF};
+use cluster::nemesis::schedule::follow_up::{log_uniform, shortly};
+use cluster::nemesis::schedule::heuristics::{Heuristic, Heuristics, OFF};
 use results::scenario::{Branch, Episode, SiteName};
 use results::{Check, CheckVerdict, Overall, Settings, Span};
 use workloads::random::{Draw, Stream};

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use cluster::manifest::Manifest;
 use cluster::nemesis::episode::Log;
-use cluster::nemesis::heuristics::{Heuristic, Heuristics};
+use cluster::nemesis::schedule::heuristics::{Heuristic, Heuristics};
 use results::coverage::Coverage;
 use results::coverage_events;
 use results::marks::RunTimes;

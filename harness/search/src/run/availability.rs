@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use cluster::nemesis::availability::{OP_TIMEOUT_MIN, Terms, typical_impact};
+use cluster::nemesis::schedule::availability::{OP_TIMEOUT_MIN, Terms, typical_impact};
 use cluster::nemesis::{FaultKind, Need};
 use cluster::system::{System, model};
 use engine::coordinator::Schedule;

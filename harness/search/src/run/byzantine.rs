@@ -1,7 +1,9 @@
 //! The Byzantine nodes of a scenario: how many it has, and which ones a seed draws.
 
-use cluster::nemesis::twins::Rounds;
-use cluster::nemesis::{FaultKind, Need, by_name, lie, twins};
+use cluster::nemesis::kinds::lie;
+use cluster::nemesis::kinds::twins;
+use cluster::nemesis::kinds::twins::Rounds;
+use cluster::nemesis::{FaultKind, Need, by_name};
 use cluster::system::{Byzantine, System, model};
 use protocol::NodeId;
 use results::Settings;

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster::nemesis::confirmation;
+use cluster::nemesis::schedule::confirmation;
 use cluster::system::test_commands::{self, TestCommands};
 use cluster::system::{Backend, System, api, spread_rate};
 use results::scenario::{Mode, Overrides};

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use cluster::nemesis::heuristics::Heuristic;
-use cluster::nemesis::moments::{self, Moment};
-use cluster::nemesis::{Assumption, FaultKind, Need, mitm};
+use cluster::nemesis::kinds::mitm;
+use cluster::nemesis::schedule::heuristics::Heuristic;
+use cluster::nemesis::schedule::moments::{self, Moment};
+use cluster::nemesis::{Assumption, FaultKind, Need};
 use cluster::net::Delivery;
 use cluster::system::Backend;
 use cluster::system::options::{Draws, Values};

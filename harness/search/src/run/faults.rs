@@ -3,8 +3,12 @@
 use std::collections::BTreeMap;
 
 use checker::families::{Failures, Progress};
-use cluster::nemesis::moments::Condition;
-use cluster::nemesis::{self, Assumption, FaultKind, Need, clock, disk, operators, stall};
+use cluster::nemesis::kinds::clock;
+use cluster::nemesis::kinds::disk;
+use cluster::nemesis::kinds::operators;
+use cluster::nemesis::kinds::stall;
+use cluster::nemesis::schedule::moments::Condition;
+use cluster::nemesis::{self, Assumption, FaultKind, Need};
 use cluster::programs::interned;
 use cluster::system::{Options, System, model};
 use engine::coordinator::event::Nanos;
@@ -198,8 +202,8 @@ fn script(
             return Err(wrong("duplicate fault `id`".into()));
         }
 
-        nemesis::stage::check(script, &nodes).map_err(wrong)?;
-        for trigger in nemesis::stage::triggers(script) {
+        nemesis::schedule::stage::check(script, &nodes).map_err(wrong)?;
+        for trigger in nemesis::schedule::stage::triggers(script) {
             check_trigger(&trigger, scenario, system, &nodes).map_err(wrong)?;
         }
         if stall::is_stall(kind) {
@@ -279,7 +283,7 @@ fn check_process(
     system: &System,
     nodes: &[protocol::NodeId],
 ) -> Result<(), String> {
-    let name = script.params.get(nemesis::process::KEY);
+    let name = script.params.get(nemesis::kinds::process::KEY);
     if kind.group != Some(Group::Process) {
         let is_misplaced = name.is_some() && system.has_processes();
         let why = "`process` needs the fault process-kill or process-pause";
@@ -412,7 +416,7 @@ pub fn unsupported_triggers(
     describe: Option<&Describe>,
 ) -> Vec<String> {
     let unsupported = |(number, script): (usize, &ScriptedFault)| {
-        let condition = Condition::new(&nemesis::stage::triggers(script).next()?).ok()?;
+        let condition = Condition::new(&nemesis::schedule::stage::triggers(script).next()?).ok()?;
         let need = trigger_need(&condition, scenario, system, describe)?;
         Some(format!(
             "the trigger of fault {number} ({}) is unsupported: it needs {need}",

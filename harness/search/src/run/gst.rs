@@ -2,7 +2,7 @@
 //! before the global stabilisation time (`gst`).
 
 use checker::families::{self, Progress};
-use cluster::nemesis::adversary::{Aim, KIND};
+use cluster::nemesis::kinds::adversary::{Aim, KIND};
 use cluster::programs::interned;
 use protocol::framing::Framing;
 use results::script::{Roles, ScriptedFault};

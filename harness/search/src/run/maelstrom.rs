@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use cluster::nemesis::heuristics::Heuristics;
+use cluster::nemesis::schedule::heuristics::Heuristics;
 use cluster::system::{Backend, System};
 use protocol::NodeId;
 use protocol::any::AnyRequest;

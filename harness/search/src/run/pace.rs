@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use cluster::nemesis::FaultKind;
-use cluster::nemesis::finale::REREAD_KIND;
-use cluster::nemesis::heuristics::{Heuristic, Heuristics};
+use cluster::nemesis::schedule::finale::REREAD_KIND;
+use cluster::nemesis::schedule::heuristics::{Heuristic, Heuristics};
 use cluster::system::{Backend, System};
 use results::scenario::Mode;
 use results::{PartialSettings, Settings, Span};

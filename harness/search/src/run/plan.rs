@@ -1,9 +1,11 @@
 //! Decides the policy of one run, from its scenario, its system and its backend.
 
 use cluster::manifest::Quorum;
-use cluster::nemesis::heuristics::Heuristic;
+use cluster::nemesis::kinds::stall;
+use cluster::nemesis::kinds::upgrade;
 use cluster::nemesis::schedule::Pace;
-use cluster::nemesis::{finale, stall, upgrade};
+use cluster::nemesis::schedule::finale;
+use cluster::nemesis::schedule::heuristics::Heuristic;
 use cluster::net::AddedLatency;
 use engine::coordinator::{
     ActionPlan, ClientPlan, ExitPlan, ExitRule, FaultPlan, Plan, RecoveryPlan, Schedule, Selection,

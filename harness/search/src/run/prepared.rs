@@ -2,7 +2,7 @@
 
 use cluster::host::command::Watch;
 use cluster::manifest::Quirks;
-use cluster::nemesis::heuristics::Heuristics;
+use cluster::nemesis::schedule::heuristics::Heuristics;
 use cluster::system::test_commands::TestCommands;
 use cluster::system::{self, Backend, Options, System};
 use results::Settings;

@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use cluster::nemesis::heuristics::Heuristic::{
+use cluster::nemesis::schedule::heuristics::Heuristic::{
     self, DrawnFaults, DrawnLength, DrawnPace, DrawnRate, DrawnSize,
 };
-use cluster::nemesis::heuristics::Heuristics;
+use cluster::nemesis::schedule::heuristics::Heuristics;
 use cluster::nemesis::{self, FaultKind};
 use cluster::system::{self, Backend};
 use results::scenario::Mode;

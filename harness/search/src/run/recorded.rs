@@ -1,7 +1,7 @@
 //! Makes new runs behave like a recorded run, which an earlier version may have made.
 
 use cluster::manifest::{Interface, Manifest, Quirks};
-use cluster::nemesis::stall;
+use cluster::nemesis::kinds::stall;
 use cluster::system::Unpacked;
 use results::Settings;
 use workloads::Keys;

@@ -6,7 +6,7 @@ use checker::families::raft;
 use cluster::host::environment::BASIC;
 use cluster::host::{machine, release};
 use cluster::manifest::Manifest;
-use cluster::nemesis::stall;
+use cluster::nemesis::kinds::stall;
 use cluster::system::Portable;
 use cluster::{observe, system};
 use engine::driver::Launcher;

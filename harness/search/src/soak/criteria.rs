@@ -178,8 +178,8 @@ mod tests {
 
     #[test]
     fn a_cell_that_asks_for_faults_needs_an_effective_one() {
-        use super::super::log::{FaultTally, Record};
         use super::super::plan::{Shard, tests::plan};
+        use crate::soak::store::log::{FaultTally, Record};
         use crate::soak::testing::record;
         use results::Overall::{Unknown, Valid};
 

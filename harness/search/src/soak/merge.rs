@@ -9,10 +9,10 @@ use judge::triage::known::Known;
 use results::Overall;
 use rustc_hash::{FxHashMap, FxHasher};
 
-use super::code_coverage;
-use super::log::{Line, Record, read};
 use super::plan::{Plan, Shard};
 use super::reports::Reported;
+use super::store::code_coverage;
+use super::store::log::{Line, Record, read};
 use super::tally::Tally;
 
 /// The maximum directory depth of the search for soaks.
@@ -217,7 +217,9 @@ fn add_up(
             }
             Line::Exercised(exercised) => tally.add_exercised(exercised),
             Line::Memory(memory) => tally.add_earlier(memory),
-            Line::Earlier { failures } => tally.add_earlier(super::compat::memory_of(failures)),
+            Line::Earlier { failures } => {
+                tally.add_earlier(super::store::compat::memory_of(failures))
+            }
             Line::Unknown => {}
         })?;
     }
@@ -258,8 +260,8 @@ fn rank(record: &Record, plan: &Plan, known: &Known) -> Rank {
 
 #[cfg(test)]
 mod tests {
-    use super::super::log::RunLog;
     use super::*;
+    use crate::soak::store::log::RunLog;
     use crate::soak::testing::{failed, plan, record};
 
     fn soak(out: &Path, name: &str, plan: &Plan, records: &[Record]) -> PathBuf {

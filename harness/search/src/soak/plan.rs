@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use cluster::nemesis::heuristics::{Heuristic, OFF};
+use cluster::nemesis::schedule::heuristics::{Heuristic, OFF};
 use judge::triage::known::PlannedBug;
 use judge::triage::night::{CellSetting, Setting};
 use results::scenario::Mode;
@@ -18,8 +18,8 @@ use serde_json::Value as Json;
 
 pub use super::cell::Cell;
 use super::cell::Given;
-use super::log::Record;
-use super::observe::Thresholds;
+use super::schedule::observe::Thresholds;
+use super::store::log::Record;
 use crate::change::functions::Functions;
 use crate::guide::{self, Search};
 

@@ -1,5 +1,15 @@
 //! Writes the reports of a soak or a merge, and the scenario files that they cite.
 
+pub mod acceptance;
+pub(crate) mod causes;
+pub mod change;
+pub(crate) mod coverage_markdown;
+pub mod junit;
+pub mod markdown;
+pub mod repeat;
+pub mod summary;
+pub(crate) mod table;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -8,8 +18,8 @@ use results::run_dir::link_latest;
 use results::{Error, RunDir, RunId, write_atomically};
 
 use super::plan::Plan;
-use super::summary::{State, Summary, scenario_of};
-use super::{code_coverage, junit, markdown, table};
+use super::reports::summary::{State, Summary, scenario_of};
+use super::store::code_coverage;
 
 pub(super) fn io(doing: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Error {
     let path = path.to_path_buf();

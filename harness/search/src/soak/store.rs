@@ -17,6 +17,12 @@
 //!            running/            runs in progress
 //! ```
 
+pub(crate) mod code_coverage;
+pub(crate) mod compat;
+pub(crate) mod earlier;
+pub(crate) mod folders;
+pub mod log;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -31,17 +37,16 @@ use results::coverage::Coverage;
 use results::run_dir::link_latest;
 use results::{Error, Overall, RunDir, RunId, RunVerdict, compressed};
 
-use super::code_coverage;
 use super::criteria::Criteria;
-use super::features::Features;
-use super::folders::{KnownStatus, folder_of};
-use super::groups::{Group, GroupKey, KeptRun};
-use super::log::{Inquiry, Line, Record, RunLog, ShrinkResult, read};
-use super::pattern;
 use super::plan::Plan;
+use super::reports::summary::{State, Summary};
 use super::reports::{Reported, io, located, write_reports, write_scenarios};
-use super::summary::{State, Summary};
+use super::schedule::features::Features;
+use super::store::folders::{KnownStatus, folder_of};
+use super::store::log::{Inquiry, Line, Record, RunLog, ShrinkResult, read};
 use super::tally::Tally;
+use super::tally::groups::{Group, GroupKey, KeptRun};
+use super::tally::pattern;
 use crate::issue;
 use crate::pack;
 use crate::run::page;
@@ -255,7 +260,9 @@ impl Store {
             Line::Inquiry(inquiry) => tally.add_inquiry(inquiry),
             Line::Exercised(exercised) => tally.add_exercised(exercised),
             Line::Memory(memory) => tally.add_earlier(memory),
-            Line::Earlier { failures } => tally.add_earlier(super::compat::memory_of(failures)),
+            Line::Earlier { failures } => {
+                tally.add_earlier(super::store::compat::memory_of(failures))
+            }
             Line::Unknown => {}
         };
 
@@ -528,11 +535,11 @@ impl Store {
     /// The log cannot be written.
     pub fn log_earlier(&mut self, folders: &[PathBuf]) -> Result<(), Error> {
         let mut caveats = Vec::new();
-        let memory = super::earlier::read(folders, &self.plan, &mut caveats);
+        let memory = super::store::earlier::read(folders, &self.plan, &mut caveats);
         let needs_baseline =
             self.tally.known().failure.iter().any(|it| it.until.is_some() && it.rate.is_none());
         if memory.is_none() && needs_baseline && self.plan.base.is_none() {
-            caveats.push(super::earlier::NO_BASELINE.to_owned());
+            caveats.push(super::store::earlier::NO_BASELINE.to_owned());
         }
         caveats.iter().try_for_each(|it| self.log_caveat(it))?;
         let Some(mut memory) = memory else { return Ok(()) };

@@ -1,5 +1,14 @@
 //! Aggregates the runs of a soak. The result does not depend on the order in which they are added.
 
+pub(crate) mod contrast;
+pub mod discovery;
+pub(crate) mod groups;
+pub(crate) mod ineffective;
+pub mod pattern;
+pub(crate) mod suspicions;
+pub(crate) mod texts;
+pub(crate) mod unexamined;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -19,19 +28,18 @@ use results::Overall;
 use results::code_coverage::CodeCoverage;
 use results::coverage::Coverage;
 
-use super::contrast::Contrast;
-use super::effort::Effort;
-use super::groups::{
+use super::plan::Plan;
+use super::schedule::effort::Effort;
+use super::schedule::observe::Thresholds;
+use super::schedule::refusals::Refusals;
+use super::store::log::{Experiment, FaultTally, Faults, Inquiry, Record, ShrinkResult, Work};
+use super::tally::contrast::Contrast;
+use super::tally::groups::{
     Accepted, FirstRun, Group, GroupKey, KeptRun, PATTERNS_MAX, RunSet, Undecided, add_to,
 };
-use super::ineffective::Ineffective;
-use super::log::{Experiment, FaultTally, Faults, Inquiry, Record, ShrinkResult, Work};
-use super::observe::Thresholds;
-use super::pattern;
-use super::plan::Plan;
-use super::refusals::Refusals;
-use super::suspicions::Suspicions;
-use super::unexamined::Unexamined;
+use super::tally::ineffective::Ineffective;
+use super::tally::suspicions::Suspicions;
+use super::tally::unexamined::Unexamined;
 use crate::guide::Origin;
 use crate::stored::serde_as_array;
 

@@ -8,9 +8,9 @@ use results::{Overall, Settings};
 
 use super::cell::Cell;
 use super::criteria::Criteria;
-use super::log::{Omitted, Record, ShrinkResult};
 use super::plan::{Plan, Shard};
-use super::summary::{State, Summary};
+use super::reports::summary::{State, Summary};
+use super::store::log::{Omitted, Record, ShrinkResult};
 use super::tally::Tally;
 
 /// The defaults of the flags.

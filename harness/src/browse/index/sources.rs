@@ -10,9 +10,9 @@ use results::manifest::RunSummary;
 use results::{RunId, RunVerdict, Settings};
 use rustc_hash::FxHashSet;
 use search::run::RunResult;
-use search::soak::log::{self, Line, Record};
-use search::soak::observe::{self, Place, Thresholds};
 use search::soak::plan::Plan;
+use search::soak::schedule::observe::{self, Place, Thresholds};
+use search::soak::store::log::{self, Line, Record};
 
 /// The depth limit below a symlink, which may point anywhere.
 const SYMLINK_DEPTH_MAX: usize = 4;

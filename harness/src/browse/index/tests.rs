@@ -2,7 +2,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use results::{Overall, Settings};
-use search::soak::log::{Line, Record, RunLog};
+use search::soak::store::log::{Line, Record, RunLog};
 use search::soak::testing::record;
 use serde_json::json;
 

@@ -9,15 +9,15 @@ use cluster::words::successes;
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use results::Span;
 use search::run::symptom::DEBUG_ADVICE;
-use search::soak::acceptance::{Disuse, KnownSummary};
-use search::soak::junit::{errors, is_flaky};
-use search::soak::markdown::{
+use search::soak::plan::Plan;
+use search::soak::reports::acceptance::{Disuse, KnownSummary};
+use search::soak::reports::junit::{errors, is_flaky};
+use search::soak::reports::markdown::{
     ACCEPT_ADVICE, accept_command, faults, frequency, headline, other_needs, shrink_command, size,
     unchecked, versions, warnings,
 };
-use search::soak::plan::Plan;
-use search::soak::repeat::debug_command;
-use search::soak::summary::{Example, GroupSummary, Summary};
+use search::soak::reports::repeat::debug_command;
+use search::soak::reports::summary::{Example, GroupSummary, Summary};
 use search::soak::tally::Tally;
 
 use super::super::output::{self, BOLD, GREEN, RED, YELLOW};

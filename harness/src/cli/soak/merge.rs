@@ -7,10 +7,10 @@ use cluster::host::machine;
 use engine::driver::storage;
 use results::exit_code;
 use search::frontend::usage;
-use search::soak::guides::Guides;
 use search::soak::merge::{Merged, find, merge};
+use search::soak::reports::summary::{Problem, State, Summary};
 use search::soak::reports::{Reported, located, write_reports, write_scenarios};
-use search::soak::summary::{Problem, State, Summary};
+use search::soak::schedule::guides::Guides;
 
 use super::super::{Format, help, output};
 use super::{CriteriaFlags, display};

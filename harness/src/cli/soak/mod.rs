@@ -17,11 +17,11 @@ use search::guide::{self, Search};
 use search::run::{Prepared, resolve, resolve_for_search};
 use search::soak::criteria::Criteria;
 use search::soak::lifecycle::{Soak, alarms, bases, known_bugs, own_checks, systems};
-use search::soak::observe::Thresholds;
 use search::soak::plan::{self, PLAN_FORMAT, Plan, Shard, Variation};
 use search::soak::reports;
+use search::soak::reports::summary::{State, Summary};
+use search::soak::schedule::observe::Thresholds;
 use search::soak::store::Store;
-use search::soak::summary::{State, Summary};
 
 use super::scenario_flags::ScenarioFlags;
 use super::terminal::Terminal;

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::bail;
-use cluster::nemesis::heuristics::Heuristic;
+use cluster::nemesis::schedule::heuristics::Heuristic;
 use cluster::system::System;
 use protocol::NodeId;
 use protocol::trace::TraceKind;

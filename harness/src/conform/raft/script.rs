@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use cluster::nemesis::stage::{ASK, STAGE};
+use cluster::nemesis::schedule::stage::{ASK, STAGE};
 use protocol::NodeId;
 use protocol::launch::Timing;
 use results::script::{Roles, ScriptedFault, ScriptedOp};

@@ -6,7 +6,7 @@ use results::fault_group::Group;
 use workloads::random::Draw;
 
 use crate::nemesis::FaultKind;
-use crate::nemesis::follow_up::log_uniform;
+use crate::nemesis::schedule::follow_up::log_uniform;
 
 /// The time scales of a system.
 #[derive(Clone, Copy)]

@@ -6,13 +6,13 @@ use protocol::NodeId;
 use workloads::generator::{Drawn, Generators};
 use workloads::{Operation, random::Draw};
 
-use crate::coordinator::clients::Clients;
-use crate::coordinator::commands::Scheduler;
+use crate::coordinator::compare::replicas::Versioned;
+use crate::coordinator::compare::rounds::Rounds;
 use crate::coordinator::event::{Action, Nanos};
 use crate::coordinator::faults::Faults;
 use crate::coordinator::nodes::Nodes;
-use crate::coordinator::replicas::Versioned;
-use crate::coordinator::rounds::Rounds;
+use crate::coordinator::workload::clients::Clients;
+use crate::coordinator::workload::commands::Scheduler;
 
 pub struct Cluster<'a> {
     pub now: Nanos,

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use cluster::nemesis::FaultKind;
 use cluster::nemesis::episode::{Course, Scales};
-use cluster::nemesis::{FaultKind, stall};
+use cluster::nemesis::kinds::stall;
 use cluster::net::FaultId;
 use protocol::NodeId;
 use results::Span;

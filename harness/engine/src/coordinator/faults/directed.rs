@@ -12,7 +12,7 @@ use results::script::ScriptedFault;
 
 use super::{EffectState, Faults};
 use crate::coordinator::event::Nanos;
-use crate::coordinator::pending_fault::PendingFault;
+use crate::coordinator::faults::pending_fault::PendingFault;
 
 impl Faults {
     /// Schedules a fault that prefers this node. Without `lasts`, it stays until [`Faults::end`].

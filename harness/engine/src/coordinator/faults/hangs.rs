@@ -1,17 +1,17 @@
 //! Which silences the faults explain, and which faults would cure a hang before it is judged.
 
 use cluster::nemesis::impact::NodeSet;
-use cluster::nemesis::stall;
+use cluster::nemesis::kinds::stall;
 use results::fault_group::Group;
 
 use super::respite::disturbs;
 use super::{ActiveFault, Faults};
 use crate::coordinator::event::{Nanos, nanos};
+use crate::coordinator::faults::pending_fault::PendingFault;
 use crate::coordinator::limits;
 use crate::coordinator::nodes::{Nodes, Process};
-use crate::coordinator::pending_fault::PendingFault;
 use crate::coordinator::plan::Schedule;
-use crate::coordinator::silence::Disturbance;
+use crate::coordinator::progress::silence::Disturbance;
 
 impl ActiveFault {
     /// The nodes that may leave any request unanswered because of this fault.

@@ -1,12 +1,14 @@
 //! Injects one due fault: plans it, records it, and applies it.
 
-use cluster::nemesis::flap::Flap;
-use cluster::nemesis::heuristics::Heuristic;
 use cluster::nemesis::impact::Impact;
-use cluster::nemesis::operators::request;
+use cluster::nemesis::kinds::flap::Flap;
+use cluster::nemesis::kinds::operators::request;
+use cluster::nemesis::kinds::stall;
+use cluster::nemesis::kinds::twins::Rounds;
 use cluster::nemesis::schedule::Turn;
-use cluster::nemesis::twins::Rounds;
-use cluster::nemesis::{FaultAction, Plan, Restart, Skip, stage, stall};
+use cluster::nemesis::schedule::heuristics::Heuristic;
+use cluster::nemesis::schedule::stage;
+use cluster::nemesis::{FaultAction, Plan, Restart, Skip};
 use protocol::NodeId;
 use results::fault_log::{Cause, FaultEvent, FaultOp, SkipReason};
 use serde_json::Value as Json;
@@ -14,9 +16,9 @@ use serde_json::Value as Json;
 use super::records::{event_of, skip};
 use super::{ActiveFault, EffectState, Faults, storage};
 use crate::coordinator::event::{Action, Nanos, Note, nanos};
+use crate::coordinator::faults::pending_fault::PendingFault;
 use crate::coordinator::limits;
 use crate::coordinator::nodes::Nodes;
-use crate::coordinator::pending_fault::PendingFault;
 
 /// The share of faults that trigger a rush: all idle clients invoke an operation at the injection.
 /// A write that a node accepts just as it is cut off ends up in no other node's log.

@@ -16,8 +16,8 @@ use workloads::Outcome;
 
 use super::Faults;
 use crate::coordinator::event::{Action, Complete, Nanos, Note, Report, nanos};
+use crate::coordinator::faults::pending_fault::PendingFault;
 use crate::coordinator::nodes::{Node, Nodes};
-use crate::coordinator::pending_fault::PendingFault;
 
 /// The interval of the operations that ask a node whether it has rejoined.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,13 +1,13 @@
 //! Plans a due fault: passes the state of the cluster and of the run to `FaultKind::resolve`.
 
-use cluster::nemesis::adversary::Aim;
-use cluster::nemesis::heuristics::Heuristic;
+use cluster::nemesis::kinds::adversary::Aim;
+use cluster::nemesis::schedule::heuristics::Heuristic;
 use cluster::nemesis::{Context, NodeView, Plan, Skip, View};
 use protocol::NodeId;
 
 use super::Faults;
+use crate::coordinator::faults::pending_fault::PendingFault;
 use crate::coordinator::nodes::Nodes;
-use crate::coordinator::pending_fault::PendingFault;
 
 impl Faults {
     /// The plan of a due fault. `views` is the current [`Nodes::view`].

@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::{Faults, starvation};
 use crate::coordinator::Totals;
 use crate::coordinator::event::{Nanos, nanos};
+use crate::coordinator::faults::pending_fault::PendingFault;
 use crate::coordinator::nodes::Nodes;
-use crate::coordinator::pending_fault::PendingFault;
 
 impl Faults {
     /// Ends the active faults, and injects no others during this period. It begins once TCP has

@@ -5,7 +5,7 @@ use cluster::net::FaultId;
 use results::fault_log::{Cause, FaultEvent, FaultEvidence, FaultOp, SkipReason};
 
 use crate::coordinator::event::{Action, Nanos};
-use crate::coordinator::pending_fault::PendingFault;
+use crate::coordinator::faults::pending_fault::PendingFault;
 
 /// Records a due fault that cannot be injected.
 pub(super) fn skip(pending: PendingFault, now: Nanos, reason: SkipReason) -> Action {

@@ -8,15 +8,16 @@
 
 use std::time::Duration;
 
-use cluster::nemesis::heuristics::{Heuristic, Heuristics};
-use cluster::nemesis::{FaultKind, stall};
+use cluster::nemesis::FaultKind;
+use cluster::nemesis::kinds::stall;
+use cluster::nemesis::schedule::heuristics::{Heuristic, Heuristics};
 use cluster::net::FaultId;
 use workloads::random::Stream;
 
 use super::{ActiveFault, EffectState, Faults};
 use crate::coordinator::event::{Nanos, nanos};
+use crate::coordinator::faults::pending_fault::PendingFault;
 use crate::coordinator::nodes::Nodes;
-use crate::coordinator::pending_fault::PendingFault;
 use crate::coordinator::{Schedule, Totals};
 
 /// The share of seeds with short faults in which the heuristic applies. The others keep

@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use cluster::nemesis::FaultKind;
-use cluster::nemesis::disk::DISK_STALL;
+use cluster::nemesis::kinds::disk::DISK_STALL;
 use cluster::nemesis::schedule::Due;
 use results::Span;
 use results::fault_group::Group;
@@ -16,8 +16,8 @@ use workloads::random::Draw;
 
 use super::{EffectState, Faults};
 use crate::coordinator::event::{Action, Nanos, nanos};
+use crate::coordinator::faults::pending_fault::PendingFault;
 use crate::coordinator::nodes::Nodes;
-use crate::coordinator::pending_fault::PendingFault;
 
 /// The share of drawn kills that follow a stall.
 const SHARE: f64 = 0.5;

@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use cluster::nemesis::finale;
-use cluster::nemesis::focus::{Focus, focus};
-use cluster::nemesis::follow_up::{self, FaultPool};
-use cluster::nemesis::heuristics::Heuristic;
-use cluster::nemesis::moments::Moment;
-use cluster::nemesis::relay::Relay;
+use cluster::nemesis::schedule::confirmation;
+use cluster::nemesis::schedule::finale;
+use cluster::nemesis::schedule::focus::{Focus, focus};
+use cluster::nemesis::schedule::follow_up::{self, FaultPool};
+use cluster::nemesis::schedule::heuristics::Heuristic;
+use cluster::nemesis::schedule::moments::Moment;
+use cluster::nemesis::schedule::relay::Relay;
 use cluster::nemesis::schedule::{Due, Pace, follow, schedule};
-use cluster::nemesis::{FaultKind, HALT_KEYS, confirmation};
+use cluster::nemesis::{FaultKind, HALT_KEYS};
 use protocol::NodeId;
 use results::scenario::Branch;
 use workloads::random::Stream;
@@ -17,7 +18,7 @@ use workloads::random::Stream;
 use super::respite::CALM_SHARE;
 use super::slow_syncs;
 use crate::coordinator::event::{Nanos, nanos};
-use crate::coordinator::pending_fault::PendingFault;
+use crate::coordinator::faults::pending_fault::PendingFault;
 use crate::coordinator::{FaultPlan, Schedule};
 
 /// The part of the plan that a run focuses on. It stays the same when a run branches.

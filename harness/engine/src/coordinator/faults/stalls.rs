@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use cluster::nemesis::FaultKind;
-use cluster::nemesis::moments::{Seen, SiteVisit};
-use cluster::nemesis::stall::{self, Rival, Stalls, Trap};
+use cluster::nemesis::kinds::stall::{self, Rival, Stalls, Trap};
+use cluster::nemesis::schedule::moments::{Seen, SiteVisit};
 use protocol::NodeId;
 use results::Span;
 use results::fault_log::SkipReason;
@@ -18,7 +18,7 @@ use tracer::SiteWatch;
 use super::Faults;
 use super::records::skip;
 use crate::coordinator::event::{Action, Nanos, Note, nanos};
-use crate::coordinator::pending_fault::PendingFault;
+use crate::coordinator::faults::pending_fault::PendingFault;
 
 /// A stall is not injected if less than this remains until the time limit.
 const SHORTEST: Duration = Duration::from_millis(10);

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::coordinator::event::{Nanos, nanos};
-use crate::coordinator::totals::Totals;
+use crate::coordinator::workload::totals::Totals;
 
 /// Faults are suspended only after an outage of this length, so that the schedules of short runs
 /// are unaffected. It is twice the shortest span in which the `vacuity` check demands a success.

@@ -1,6 +1,6 @@
 //! Disk errors and corruption: which nodes they may hit, and their evidence.
 
-use cluster::nemesis::operators::request;
+use cluster::nemesis::kinds::operators::request;
 use cluster::nemesis::{self, DamageKind, FaultAction, Plan, Restart, Skip};
 use protocol::NodeId;
 use results::fault_group::Group;
@@ -8,8 +8,8 @@ use results::fault_log::FaultEvidence;
 
 use super::super::event::{Action, DiskHit, Nanos};
 use super::super::nodes::Nodes;
-use super::super::pending_fault::PendingFault;
 use super::Faults;
+use super::pending_fault::PendingFault;
 
 /// Marks the targets of an admitted plan as corrupt, if the plan destroys durable data.
 pub(super) fn mark_corrupt(plan: &Plan, nodes: &mut Nodes) {
@@ -113,7 +113,7 @@ impl Faults {
 mod tests {
     use std::time::Duration;
 
-    use cluster::nemesis::availability::Terms;
+    use cluster::nemesis::schedule::availability::Terms;
     use serde_json::json;
 
     use super::*;

@@ -5,7 +5,7 @@ use cluster::system::Byzantine;
 use protocol::NodeId;
 
 use super::{Action, Node, Nodes};
-use crate::coordinator::answers::Refusal;
+use crate::coordinator::progress::answers::Refusal;
 
 /// The maximum number of immediate restarts of a Byzantine node. If it exits again, it stays down
 /// until the last heal.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use cluster::host::supervisor::{Operation, Request};
-use cluster::nemesis::process::{Hit, ProcessView};
+use cluster::nemesis::kinds::process::{Hit, ProcessView};
 use cluster::net::FaultId;
 use protocol::NodeId;
 

@@ -5,12 +5,12 @@ use protocol::NodeId;
 use protocol::message::Status;
 
 use super::simulator::MS;
-use crate::coordinator::answers::AnswerTally;
-use crate::coordinator::clients::Served;
 use crate::coordinator::event::{Nanos, Recovery, Report};
-use crate::coordinator::host_load::HostLoad;
 use crate::coordinator::nodes::Nodes;
-use crate::coordinator::recovery::RecoveryWait;
+use crate::coordinator::progress::answers::AnswerTally;
+use crate::coordinator::progress::host_load::HostLoad;
+use crate::coordinator::progress::recovery::RecoveryWait;
+use crate::coordinator::workload::clients::Served;
 
 const LIMIT: Nanos = 10_000 * MS;
 const BEGAN: Nanos = 5_000 * MS;

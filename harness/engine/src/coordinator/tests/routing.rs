@@ -11,9 +11,9 @@ use workloads::{Outcome, Settings};
 use super::register;
 use super::simulator::MS;
 use crate::coordinator::ClientPlan;
-use crate::coordinator::clients::Clients;
 use crate::coordinator::event::{Action, Nanos};
 use crate::coordinator::limits;
+use crate::coordinator::workload::clients::Clients;
 
 const TIMEOUT: Nanos = 500 * MS;
 
@@ -281,7 +281,7 @@ fn an_unreported_abandoned_attempt_is_detected_at_its_timeout() {
 fn an_aimed_read_goes_to_the_deposed_leader_and_outwaits_its_pause() {
     use cluster::host::guardian::NodeSignal;
 
-    use crate::coordinator::aim::Aim;
+    use crate::coordinator::workload::aim::Aim;
 
     let mut fixture = Fixture::new(Some(0.001));
     let (old, new) = (NodeId::new("n2"), NodeId::new("n3"));

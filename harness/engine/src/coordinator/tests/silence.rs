@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use super::simulator::{MS, plan};
 use crate::coordinator::event::{Action, Event, Invoke};
 use crate::coordinator::nodes::Nodes;
-use crate::coordinator::silence::{Account, Disturbance};
+use crate::coordinator::progress::silence::{Account, Disturbance};
 
 /// Both kinds are served by two nodes in turn.
 const BEFORE: &str = "1r+ 2r+ 1w+ 2w+";

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap, HashMap};
 
 use cluster::host::guardian::{ExitStatus, NodeSignal};
 use cluster::nemesis;
-use cluster::nemesis::moments::SiteVisit;
 use cluster::nemesis::schedule::Pace;
+use cluster::nemesis::schedule::moments::SiteVisit;
 use cluster::net::FaultCounters;
 use protocol::NodeId;
 use protocol::any::AnyRequest;
@@ -173,7 +173,7 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
         rounds: None,
         faults: FaultPlan {
             kinds,
-            moments: nemesis::moments::of_family("raft"),
+            moments: nemesis::schedule::moments::of_family("raft"),
             pace: Pace { length: seconds(length_s), interval: millis(400), duration: millis(900) },
             has_rolling_crashes: true,
             can_halt: true,

@@ -10,7 +10,7 @@ use cluster::manifest::{
     Absences, Manifest, Part, Periods, Response, Responses, Service, Silence, UnfinishedStep,
     Unhealthy,
 };
-use cluster::nemesis::heuristics::Heuristic;
+use cluster::nemesis::schedule::heuristics::Heuristic;
 use cluster::words::plural;
 use protocol::NodeId;
 use results::evidence::Evidence;

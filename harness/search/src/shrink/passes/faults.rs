@@ -107,14 +107,14 @@ fn simplifications(fault: &ScriptedFault) -> Vec<ScriptedFault> {
     };
 
     let mut variants = Vec::new();
-    for key in nemesis::HALT_KEYS.iter().chain(&["crashes", nemesis::stall::BURSTS]) {
+    for key in nemesis::HALT_KEYS.iter().chain(&["crashes", nemesis::kinds::stall::BURSTS]) {
         let mut simpler = fault.clone();
         if simpler.params.remove(*key).is_some() {
             variants.push(simpler);
         }
     }
 
-    if !["links", nemesis::twins::ROUNDS].iter().any(|key| fault.params.contains_key(*key)) {
+    if !["links", nemesis::kinds::twins::ROUNDS].iter().any(|key| fault.params.contains_key(*key)) {
         for target in fault.targets.iter().filter(|_| fault.targets.len() > 1) {
             variants
                 .push(update!(ScriptedFault { targets: vec![target.clone()], ..fault.clone() }));
@@ -125,7 +125,7 @@ fn simplifications(fault: &ScriptedFault) -> Vec<ScriptedFault> {
         }
     }
 
-    for key in ["members", nemesis::twins::ROUNDS] {
+    for key in ["members", nemesis::kinds::twins::ROUNDS] {
         let Some(Json::Array(steps)) = fault.params.get(key) else { continue };
         for at in (0..steps.len()).filter(|_| steps.len() > 1) {
             let mut fewer = steps.clone();

@@ -148,7 +148,7 @@ impl Lockstep {
             .faults
             .script
             .iter()
-            .flat_map(|(script, _)| cluster::nemesis::stage::triggers(script));
+            .flat_map(|(script, _)| cluster::nemesis::schedule::stage::triggers(script));
         let sends = triggers.filter(|when| when.point != Some(Point::Arriving));
 
         let this = Lockstep {

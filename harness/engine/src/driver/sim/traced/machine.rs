@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use cluster::host::guardian::ExitStatus;
 use cluster::host::scratch::Scratch;
 use cluster::host::stop_signal::StopSignal;
-use cluster::nemesis::heuristics::Heuristic;
+use cluster::nemesis::schedule::heuristics::Heuristic;
 use cluster::net::{
     Arrival, Delivery, Endpoint, FaultCounters, FaultId, Link, MessageRecord, Piece, Router,
     RouterConfig,

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use cluster::nemesis::{episode, stall};
+use cluster::nemesis::episode;
+use cluster::nemesis::kinds::stall;
 use results::coverage_events::template;
 use tracer::SiteWatch;
 

@@ -1,7 +1,7 @@
 //! Reports the hits of sites to the coordinator, and records code coverage.
 
 use cluster::nemesis::episode;
-use cluster::nemesis::moments::SiteVisit;
+use cluster::nemesis::schedule::moments::SiteVisit;
 use results::code_coverage::{CodeCoverage, Function};
 use tracer::symbols::{Kind, Site};
 use tracer::{SiteHit, SiteWatch};

@@ -8,9 +8,9 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 
 use cluster::manifest::Manifest;
-use cluster::nemesis::availability::{OP_TIMEOUT_MIN, Terms};
-use cluster::nemesis::heuristics::{Heuristic, Heuristics};
 use cluster::nemesis::impact::{NodeSet, members};
+use cluster::nemesis::schedule::availability::{OP_TIMEOUT_MIN, Terms};
+use cluster::nemesis::schedule::heuristics::{Heuristic, Heuristics};
 use cluster::time::{Nanos, nanos};
 use cluster::words::plural;
 use protocol::NodeId;

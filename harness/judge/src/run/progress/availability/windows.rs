@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use cluster::nemesis::availability::Terms;
 use cluster::nemesis::impact::{Excuse, Impact, NodeSet, members};
+use cluster::nemesis::schedule::availability::Terms;
 use cluster::time::Nanos;
 use protocol::NodeId;
 use results::status_log::StatusRecord;

@@ -1,0 +1,297 @@
+//! Decides what the exit of a node means: a fault's effect, a restart, a start error or a finding.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use cluster::host::crash_log;
+use cluster::host::guardian::ExitStatus;
+use cluster::system::{RestartPolicy, System};
+use protocol::NodeId;
+use results::fault_log::FaultEvidence;
+
+use super::transient::Transient;
+use crate::coordinator::Coordinator;
+use crate::coordinator::ExitPlan;
+use crate::coordinator::event::{Action, Culprit, Ending, Nanos, Note};
+use crate::coordinator::phases::Phase;
+
+/// The exits of a container that are no failure.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ExitRule {
+    restart: Option<RestartPolicy>,
+    /// Whether `restart` still applies once the cluster has served.
+    may_exit: bool,
+    /// Whether it may end after signalling `setup_complete`.
+    may_complete: bool,
+    serves: bool,
+    is_job: bool,
+}
+
+/// The policy for exits, and the exits that it has excused.
+pub(crate) struct Exits {
+    pub plan: ExitPlan,
+    transient: Transient,
+    /// The nodes that have had an unexpected exit.
+    pub crashed: BTreeSet<NodeId>,
+}
+
+impl Exits {
+    pub fn new(plan: ExitPlan) -> Exits {
+        Exits {
+            transient: Transient::new(plan.transient_errors.clone()),
+            crashed: BTreeSet::new(),
+            plan,
+        }
+    }
+}
+
+impl ExitRule {
+    /// The rules of the nodes that have an image.
+    pub fn of(system: &System, nodes: &[NodeId]) -> BTreeMap<NodeId, ExitRule> {
+        let rule = |node: &NodeId| {
+            let role = system.role(node, nodes).filter(|it| it.container.is_some())?;
+            let rule = ExitRule {
+                restart: role.restarts(),
+                may_exit: role.may_exit,
+                may_complete: role.tests.is_none(),
+                serves: role.serves(),
+                is_job: role.job,
+            };
+            Some((node.clone(), rule))
+        };
+        nodes.iter().filter_map(rule).collect()
+    }
+
+    fn restarts(self, status: ExitStatus, is_startup: bool) -> bool {
+        let has_failed = status != ExitStatus::Code { code: 0 };
+        (is_startup || self.may_exit)
+            && self
+                .restart
+                .is_some_and(|it| has_failed || it == RestartPolicy::Always || !is_startup)
+    }
+}
+
+impl Coordinator {
+    /// A node that has been ready and crashes under a test command is not misconfigured.
+    fn is_startup(&self) -> bool {
+        let is_tested = self.commands.as_ref().is_some_and(|it| it.has_begun());
+        matches!(self.phase, Phase::Starting { .. })
+            || matches!(self.phase, Phase::Preparing) && !is_tested
+    }
+
+    /// Why a child process of a node may crash now. As for the node itself, a fault excuses a
+    /// deliberate abort, but no memory fault.
+    pub fn excuse_for_child(
+        &self,
+        node: &NodeId,
+        status: ExitStatus,
+        log: &[String],
+    ) -> Option<&'static str> {
+        let may_exit = self.exits.plan.rules.get(node).is_some_and(|it| it.may_exit);
+        let has_bad_storage =
+            self.nodes.has_storage_fault(node) || self.faults.restarts.lost_data.is_replaced(node);
+
+        if self.nodes.byzantine.contains(node) {
+            Some("its node is Byzantine")
+        } else if crash_log::is_memory_fault(status, log, self.nodes.has_corrupt_files(node)) {
+            None
+        } else if has_bad_storage {
+            Some("it aborted after a storage fault")
+        } else if self.nodes.has_lost_a_process(node) {
+            Some("it aborted after a fault hit another process of its node")
+        } else if self.is_startup() {
+            Some("it aborted before the cluster served")
+        } else {
+            (may_exit || self.exits.transient.is_in(log))
+                .then_some("the system file allows the exit")
+        }
+    }
+
+    pub(crate) fn start_failed(
+        &mut self,
+        now: Nanos,
+        node: NodeId,
+        incarnation: u32,
+        why: String,
+        out: &mut Vec<Action>,
+    ) {
+        if self.nodes.exited(&node, incarnation).is_some() {
+            self.stop_unstarted(now, &node, &why, out);
+        }
+    }
+
+    fn stop_unstarted(&mut self, now: Nanos, node: &NodeId, why: &str, out: &mut Vec<Action>) {
+        let why = format!("node {node} could not be started: {why}");
+        let ending = match self.phase {
+            Phase::Starting { .. } => Ending::NeverServed(why),
+            // The node has started successfully before, so this failure means that the machine or
+            // the executable has changed.
+            _ => Ending::HarnessFailed(why),
+        };
+        self.stop(now, ending, out);
+    }
+
+    #[expect(clippy::too_many_arguments, reason = "the parts of one event, and the context")]
+    pub(crate) fn exited(
+        &mut self,
+        now: Nanos,
+        node: NodeId,
+        incarnation: u32,
+        status: ExitStatus,
+        by_us: bool,
+        excuse: Option<String>,
+        culprit: Option<Culprit>,
+        log_tail: Vec<String>,
+        out: &mut Vec<Action>,
+    ) {
+        let Some(killed_by) = self.nodes.exited(&node, incarnation) else { return };
+        self.faults.operator.lie_requests.exited(&node);
+        self.faults.restarts.exited(&node, &status.to_string(), now, out);
+
+        if by_us {
+            self.faults.killed(&node, &killed_by, &status.to_string(), now, out);
+            if !matches!(self.phase, Phase::Stopping { .. }) {
+                // The fault may have been healed before the process exited.
+                self.nodes.start_if_free(&node, out);
+            }
+            return;
+        }
+
+        let is_memory_fault = !self.nodes.byzantine.contains(&node)
+            && crash_log::is_memory_fault(status, &log_tail, self.nodes.has_corrupt_files(&node));
+        if let Some(fault) = self.nodes.stopped_by_storage(&node, incarnation, out) {
+            let evidence =
+                FaultEvidence::Refused { refused_by: node.clone(), exit: status.to_string() };
+            self.faults.evidence(fault, now, &evidence, out);
+            if !matches!(self.phase, Phase::Stopping { .. }) {
+                self.nodes.start_if_free(&node, out);
+            }
+            if is_memory_fault {
+                // An ENOSPC in the node's log does not excuse the exit: it may be injected.
+                let (status, excuse) = (status.to_string(), None);
+                let exit = Note::UnexpectedExit { node, incarnation, status, excuse, log_tail };
+                out.push(Action::Note(exit));
+            }
+            return;
+        }
+
+        let (is_preparing, is_startup) =
+            (matches!(self.phase, Phase::Preparing), self.is_startup());
+        let rule = self.exits.plan.rules.get(&node).copied();
+        let may_complete = rule.is_some_and(|it| it.may_complete && (is_startup || !it.serves));
+        let described = match culprit {
+            Some(Culprit::Completed) if may_complete => {
+                // It may also be a server whose entrypoint hides a crash.
+                if !is_startup || rule.is_some_and(|it| it.serves) {
+                    let note = format!(
+                        "{node} signalled setup_complete and exited with 0, so it was taken for a setup job and not restarted"
+                    );
+                    self.commands.iter_mut().for_each(|it| it.note(note.clone()));
+                }
+                return self.nodes.complete(&node);
+            }
+            Some(Culprit::Launch(why)) => {
+                let Some(excuse) = excuse else {
+                    return self.stop_unstarted(now, &node, &why, out);
+                };
+                let why = format!("node {node} could not be started: {excuse}; {why}");
+                return self.stop(now, Ending::HarnessFailed(why), out);
+            }
+            Some(Culprit::Process(name)) => format!("{status} in process `{name}`"),
+            Some(Culprit::Completed) | None => status.to_string(),
+        };
+
+        if let Some(rejoin) = &mut self.faults.operator.rejoin
+            && rejoin.expects_exit(now, &node, status, &log_tail)
+        {
+            return self.nodes.retire(&node, out);
+        }
+
+        if let (ExitStatus::Code { code }, None) = (status, &excuse)
+            && !is_memory_fault
+            && (code == 0 || !crash_log::shows_defect(&log_tail))
+            && self.faults.operator.actions.expects_exit(now, &node, code)
+        {
+            return self.nodes.retire(&node, out);
+        }
+
+        let lost_data = &mut self.faults.restarts.lost_data;
+        if excuse.is_none()
+            && (self.exits.transient.excuses(&node, incarnation, status, &log_tail)
+                || !is_memory_fault && lost_data.refuses(&node, incarnation, &described, now, out))
+        {
+            if !self.is_stopping() {
+                self.nodes.start_if_free(&node, out);
+            }
+            return;
+        }
+
+        if excuse.is_none()
+            && !is_memory_fault
+            && rule.is_some_and(|it| it.restarts(status, is_startup))
+        {
+            if is_startup && is_preparing {
+                self.commands.iter_mut().for_each(|it| it.postpone());
+                self.phase = Phase::Starting { until: now.max(self.startup.until) };
+            }
+            if !self.is_stopping() {
+                self.nodes.start_if_free(&node, out);
+            }
+            return;
+        }
+
+        self.faults.restarts.crashed(&node);
+        if !self.exits.plan.durable {
+            self.nodes.stay_down(&node);
+        }
+
+        let foreign_kill = matches!(status, ExitStatus::Signal { signal: 9, .. }).then(|| {
+            "it died of a SIGKILL that the harness did not send (out of memory?)".to_owned()
+        });
+        let excuse = excuse.or(foreign_kill);
+
+        if is_startup {
+            let is_one_shot =
+                status == ExitStatus::Code { code: 0 } && rule.is_some_and(|it| !it.is_job);
+            let hint = if is_one_shot { " (if it is meant to end, list it in `jobs`)" } else { "" };
+            let ending = match excuse {
+                Some(excuse) => Ending::HarnessFailed(format!(
+                    "node {node} ended ({described}) before it ever served: {excuse}"
+                )),
+                None => Ending::NeverServed(format!(
+                    "node {node} ended ({described}) before it ever served{hint}; {}",
+                    end_of_log(&log_tail)
+                )),
+            };
+            self.stop(now, ending, out);
+            return;
+        }
+
+        if excuse.is_none() && self.nodes.byzantine.contains(&node) {
+            if !self.is_stopping() {
+                self.nodes.revive(&node, out);
+            }
+            return;
+        }
+
+        self.support = None;
+        self.exits.crashed.insert(node.clone());
+        out.push(Action::Note(Note::UnexpectedExit {
+            node,
+            incarnation,
+            status: described,
+            excuse,
+            log_tail,
+        }));
+        if is_preparing {
+            self.stop(now, Ending::Completed, out);
+        }
+    }
+}
+
+/// The tail of a node's log, as the last clause of an error message.
+pub fn end_of_log(lines: &[String]) -> String {
+    match lines.is_empty() {
+        true => "it printed nothing".to_owned(),
+        false => format!("the end of its log:\n  {}", lines.join("\n  ")),
+    }
+}

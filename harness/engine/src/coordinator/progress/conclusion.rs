@@ -1,0 +1,78 @@
+//! Asks silent nodes again, during the faults and after the last heal, and records what stays unanswered.
+
+use cluster::manifest::{FinalState, Silences};
+use protocol::NodeId;
+
+use crate::coordinator::Coordinator;
+use crate::coordinator::event::{Action, Nanos, Note};
+
+impl Coordinator {
+    /// Asks a doubtful node for a local read. Returns a node for whose answer restarts must wait.
+    pub(crate) fn call_roll(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<NodeId> {
+        let silence = self.silence.as_ref().filter(|_| !self.is_stopping())?;
+        let can_ask =
+            self.is_under_faults() && self.roll_call.as_ref().is_some_and(|it| it.can_ask());
+        let doubtful = silence.doubtful().filter(|_| can_ask);
+
+        // Before a restart, every node must show that it does not hang.
+        let due_at = self.faults.restart_due_at;
+        let unheard = silence.unheard(due_at.unwrap_or(now));
+        let unheard = unheard.filter(|_| can_ask && !self.quirks.unasked_restarts);
+        self.faults.has_unheard_node = unheard.is_some();
+
+        if let Some(roll_call) = &mut self.roll_call {
+            roll_call.advance(now, doubtful, due_at.and(unheard), out);
+        }
+        silence.suspect(now).or(doubtful).cloned()
+    }
+
+    /// Sends the next repeat if it is due. Returns whether the run must wait for an answer.
+    pub(crate) fn repeat_unanswered(&mut self, now: Nanos, out: &mut Vec<Action>) -> bool {
+        let Some(silence) = &mut self.silence else { return false };
+        while self.clients.pending() == 0
+            && let Some(repeat) = silence.repeat(now)
+        {
+            self.clients.repeat(now, &repeat, &mut self.workload, out);
+        }
+        self.clients.pending() > 0 || silence.repeat_at().is_some()
+    }
+
+    /// Ends the rounds, so that a repeated command cannot change their results.
+    pub(crate) fn close_rounds(&mut self, out: &mut Vec<Action>) {
+        if let Some(mut rounds) = self.rounds.take() {
+            let results = rounds.results();
+            self.seems_stuck |=
+                matches!(results.end, Some(FinalState::Lagging { .. } | FinalState::Unread(_)));
+            out.push(Action::Note(Note::States(results.into())));
+        }
+    }
+
+    /// Whether crashed nodes, which nothing restarts after the last heal, make progress impossible.
+    pub(crate) fn is_quorum_lost(&self) -> bool {
+        let down = self.nodes.down();
+        let has_crash = down.iter().any(|it| self.exits.crashed.contains(*it));
+        has_crash && self.recovery.quorum.as_ref().is_some_and(|it| it.is_lost(&down))
+    }
+
+    pub(crate) fn needs_stacks(&self) -> bool {
+        let Some(silence) = self.silence.as_ref().filter(|_| self.is_deterministic) else {
+            return false;
+        };
+        self.seems_stuck || silence.silences().iter().any(|it| it.overdue_ns.is_some())
+    }
+
+    pub(crate) fn note_silences(&self, out: &mut Vec<Action>) {
+        let Some(silence) = &self.silence else { return };
+        let (probes, late_probes) = (self.host_load.probes, self.host_load.late_probes);
+        let silences = Silences {
+            all: silence.silences(),
+            timeouts: silence.timeouts.clone(),
+            refusing: silence.refusing(),
+            probes,
+            late_probes,
+        };
+        if silences != Silences::default() {
+            out.push(Action::Note(Note::Silences(silences)));
+        }
+    }
+}

@@ -1,0 +1,659 @@
+//! `summary.json`: the current result of a soak. All other reports are rendered from it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use cluster::host::shell::quoted;
+use cluster::words::shown;
+use judge::REPLICAS;
+use judge::signature::Signature;
+use judge::triage::comparison::Objection;
+use judge::triage::known::PlannedBug;
+use judge::triage::known::{Day, Known};
+use judge::triage::memory::Memory;
+use judge::triage::pattern::FailurePattern;
+use judge::triage::recurrence::Recurrence;
+use judge::triage::statistics::wilson;
+use results::code_coverage::{self, CodeCoverage};
+use results::coverage::{Coverage, Report};
+use results::{Settings, exit_code};
+use serde::Serialize;
+
+use super::acceptance::{self, KnownSummary};
+use super::causes::{self, CauseSummary, Row};
+use super::change::ChangeSummary;
+use crate::guide::Search;
+use crate::guide::ledger::sequences::SequenceCoverage;
+use crate::issue;
+use crate::known_file::Suggestion;
+use crate::known_update::{Edit, updated};
+use crate::soak::criteria::{Criteria, Outcome};
+use crate::soak::plan::Plan;
+use crate::soak::plan::Shard;
+use crate::soak::schedule::observe::Thresholds;
+use crate::soak::store::log::{Experiment, Faults, ShrinkResult};
+use crate::soak::tally::contrast::Clue;
+use crate::soak::tally::discovery::Discovery;
+use crate::soak::tally::groups::{Group, GroupKey, RunSet};
+use crate::soak::tally::unexamined::Unexamined;
+use crate::soak::tally::{CheckTally, FailureRate, Rates, Tally, add_faults};
+
+/// Version of the `summary.json` format.
+pub const SUMMARY_FORMAT: u32 = 1;
+/// The maximum length of the lists of patterns and of undecided groups.
+const LISTED_MAX: usize = 50;
+
+/// The lifecycle state of a soak.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum State {
+    /// In progress, or killed and not concluded since.
+    Running,
+    /// The deadline passed, or all planned runs finished.
+    Ended,
+    /// Stopped by a signal, or by a problem such as a full disk.
+    Stopped,
+    /// Killed, and concluded by a later soak that did not resume it.
+    Interrupted,
+    /// The result of `soak merge`.
+    Merged,
+}
+
+/// The content of `summary.json`.
+#[derive(Clone, Debug, Serialize)]
+pub struct Summary {
+    pub format: u32,
+    pub state: State,
+    /// `passed`, `failed`, `never-served`, `undecided` or `harness-failed`.
+    pub outcome: &'static str,
+    pub exit_code: u8,
+    pub began_unix_ms: u64,
+    pub updated_unix_ms: u64,
+    pub runs: u64,
+    /// The number of planned runs; null without `--runs`.
+    pub planned: Option<u64>,
+    /// CPU time of the harness, the nodes and all helpers; null if no run recorded it.
+    pub cpu_ms: Option<u64>,
+    pub violations: u64,
+    pub undecided: u64,
+    /// The undecided runs that are vacuous branches or episodes, and exempt from `undecided_max`.
+    pub vacuous_branches: u64,
+    /// Runs that are undecided only because a fault group had no effect, although it took effect in
+    /// most runs of their cell. They are exempt from `undecided_max`.
+    pub ineffective_runs: u64,
+    /// Runs with an accepted failure.
+    pub known_runs: u64,
+    /// Runs with only known failures that were vacuous, incomplete or cut short by a crash.
+    pub untested_runs: u64,
+    /// What known failures, or a comparison with the base, cannot vouch for.
+    pub unexamined: Unexamined,
+    /// Runs with a failure of an earlier version that is fixed.
+    #[serde(skip)]
+    pub fixed_runs: u64,
+    /// The maximum fraction of undecided runs.
+    pub undecided_max: f64,
+    /// Why the outcome is `undecided`, unless the reason is in `problem` or `change`.
+    pub undecided_reason: Option<String>,
+    /// Why the soak stopped before completing its plan.
+    pub stopped_early: Option<String>,
+    /// Why the result is incomplete, such as a full disk or missing runs.
+    pub problem: Option<String>,
+    pub harness_failures: u64,
+    /// The first harness failure.
+    pub harness_failure: Option<Example>,
+    /// Successful operations.
+    pub ok: u64,
+    /// Successful operations between a run's first effective fault and its last heal; null if no
+    /// run counted them.
+    pub ok_under_faults: Option<u64>,
+    /// Faults by kind; null if no run counted them.
+    pub faults: Option<Faults>,
+    /// The longest fault, and its effect on clients, for a product without observers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disruption: Option<judge::Disruption>,
+    /// The protocol properties that no run of some cell checked.
+    pub unchecked_properties: BTreeSet<String>,
+    /// The distinct caveats of the runs, up to a limit.
+    pub caveats: BTreeSet<String>,
+    /// With `--base`: the failures that no entry matches. They are then not in `causes` and `groups`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub change: Option<ChangeSummary>,
+    /// The failures that follow no other, and those of earlier soaks.
+    pub causes: Vec<CauseSummary>,
+    /// The same, as the first screen shows them.
+    pub table: Vec<Row>,
+    /// Failures by signature: new ones first, then the most frequent. A run may be in several.
+    pub groups: Vec<GroupSummary>,
+    /// The undecided runs, grouped by their undecided checks.
+    pub undecided_groups: Vec<UndecidedSummary>,
+    pub known_failures: Vec<KnownSummary>,
+    /// The known-failures file that accepts this soak, relative to its directory.
+    pub known_file: Option<PathBuf>,
+    /// Its content, and the file from which that is derived.
+    #[serde(skip)]
+    pub known_text: Option<String>,
+    #[serde(skip)]
+    pub known_source: Option<PathBuf>,
+    pub cells: Vec<CellSummary>,
+    /// The number of cells without a decided run.
+    pub cells_undecided: usize,
+    /// Runs of each version of the system under test.
+    pub systems: BTreeMap<String, SystemSummary>,
+    /// The situations, `sometimes` assertions and log patterns exercised; null if no run recorded
+    /// them.
+    pub exercised: Option<Report>,
+    /// The functions reached; null if no run was traced.
+    pub code_coverage: Option<code_coverage::Report>,
+    /// The table behind `code_coverage`.
+    #[serde(skip)]
+    pub functions: Arc<CodeCoverage>,
+    /// Null without the guided search.
+    pub discovery: Option<Discovery>,
+    /// Whether a seed alone may not repeat a run, because the search changes its scenario.
+    #[serde(skip)]
+    pub is_searched: bool,
+    /// The combinations that episodes have covered, including those of earlier soaks.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub episodes: Option<crate::guide::ledger::Coverage>,
+    /// The requests that each kind of recovery has followed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sequences: Option<SequenceCoverage>,
+    /// What the next soak compares itself with.
+    pub memory: Memory,
+}
+
+/// An error that aborts a soak, or makes its result incomplete.
+#[derive(Clone, Debug)]
+pub struct Problem {
+    /// The soak exits with this code, unless its runs give a worse one.
+    pub exit_code: u8,
+    pub text: String,
+}
+
+/// A run that represents a group.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub struct Example {
+    pub run: u64,
+    pub seed: u64,
+    pub cell: String,
+    pub reason: String,
+    /// If it is an experiment, the seed and the scenario are those of the run that it repeats.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub experiment: Option<Experiment>,
+    /// For a branch: the scenario file that reproduces it, relative to the soak's directory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scenario: Option<PathBuf>,
+    /// The content of that file.
+    #[serde(skip)]
+    pub branch: Option<Settings>,
+    /// The seed as reports show it. For a branch it also names the scenario file.
+    #[serde(skip)]
+    pub seed_text: String,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct GroupSummary {
+    /// Null for older records without signatures, which are grouped by their checks.
+    pub signature: Option<Signature>,
+    /// All signatures of its runs.
+    pub signatures: BTreeSet<Signature>,
+    /// Its name in reports.
+    #[serde(skip)]
+    pub title: String,
+    /// The checks that its runs violated.
+    pub checks: Vec<String>,
+    /// Whether an entry of the known failures matches it, expired or not.
+    pub is_known: bool,
+    pub count: u64,
+    /// Its failures among the runs that no search steered, and the number of those runs.
+    pub unsteered: FailureRate,
+    /// The faults that it needs, and the runs that omitted each because it is frequent.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub omitted: BTreeMap<String, u64>,
+    /// Failures that are neither accepted nor fixed.
+    pub counting: u64,
+    /// Failures of an earlier version whose seeds pass on the current version.
+    pub reruns_passed: u64,
+    /// Failures of an earlier version without a decided rerun.
+    pub reruns_pending: u64,
+    /// Whether it is gone, once all its seeds have passed on the current version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recurrence: Option<Recurrence>,
+    /// Failures per run. `interval_95` is its 95% confidence interval.
+    pub rate: f64,
+    pub interval_95: (f64, f64),
+    pub first: Example,
+    /// The seeds of its first planned runs.
+    pub seeds: Vec<u64>,
+    /// The cells in which it occurred.
+    pub cells: Vec<String>,
+    pub systems: BTreeMap<String, u64>,
+    pub patterns: Vec<PatternSummary>,
+    /// What is peculiar to its runs.
+    pub clues: Vec<Clue>,
+    /// The cause under which reports present it.
+    pub follows: Option<Signature>,
+    #[serde(skip_serializing_if = "Rates::is_empty")]
+    pub rates: Rates,
+    /// The `reason` of each known failure that matches one of its runs.
+    pub known: Vec<String>,
+    /// The system file's bugs that can have this signature, and are not accepted.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub candidates: BTreeSet<String>,
+    /// The kept directory of a failed run, relative to the soak's directory.
+    pub kept: Option<PathBuf>,
+    /// The shrunk scenario, or why there is none.
+    pub shrunk: Option<ShrinkResult>,
+    /// The shrunk scenarios with other needs, which may be other bugs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub splits: Vec<ShrinkResult>,
+    /// Why it counts, although it is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub objection: Option<Objection>,
+    /// Why the entries with its signature do not accept it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub remarks: Vec<String>,
+    /// The entries that would accept it, and the same as edits of the user's file.
+    #[serde(skip)]
+    pub suggestions: Vec<Suggestion>,
+    #[serde(skip)]
+    pub edits: Vec<Edit>,
+}
+
+impl GroupSummary {
+    /// Whether it is only another path of the difference that it follows.
+    pub fn is_further_path(&self) -> bool {
+        [&self.signature, &self.follows]
+            .iter()
+            .all(|it| it.as_ref().is_some_and(|it| it.is_of(REPLICAS)))
+    }
+
+    /// The bug report of the shrunk scenario, or else of the kept run, in the soak's `folder`.
+    pub fn issue_page(&self, folder: &Path) -> Option<PathBuf> {
+        let shrunk = self.shrunk.iter().flat_map(|it| &it.shrunk).map(|it| issue::beside(it));
+        let names = self.signature.iter().map(issue::file_name_of).chain([issue::FILE_NAME.into()]);
+        let kept = self.kept.as_ref().filter(|_| !self.is_threshold());
+        let pages = shrunk.chain(names.filter_map(|it| Some(kept?.join(it))));
+        pages.map(|it| folder.join(it)).find(|it| it.is_file())
+    }
+
+    /// Whether the failure is an exceeded threshold. Only soaks check thresholds.
+    pub fn is_threshold(&self) -> bool {
+        let own = self.signature.as_ref().map(|it| vec![it.check().to_owned()]);
+        Thresholds::are_all(own.as_ref().unwrap_or(&self.checks))
+    }
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct PatternSummary {
+    /// A reason without its numbers.
+    pub pattern: String,
+    pub count: u64,
+    pub first: Example,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct UndecidedSummary {
+    pub checks: Vec<String>,
+    pub count: u64,
+    pub first: Example,
+    pub kept: Option<PathBuf>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub struct CellSummary {
+    pub name: String,
+    /// The cell's scenario file, relative to the soak's directory.
+    pub scenario: PathBuf,
+    pub runs: u64,
+    pub violations: u64,
+    pub undecided: u64,
+    pub checks: Vec<CheckSummary>,
+    /// The protocol properties that none of its runs checked.
+    pub unchecked_properties: BTreeSet<String>,
+    /// Faults by kind; null if no run counted them.
+    pub faults: Option<Faults>,
+}
+
+/// The results of one check in one cell.
+#[derive(Clone, Debug, Serialize)]
+pub struct CheckSummary {
+    pub name: String,
+    pub violations: u64,
+    /// The violations that are known failures.
+    pub known: u64,
+    pub undecided: u64,
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct SystemSummary {
+    pub runs: u64,
+    pub violations: u64,
+}
+
+/// A cell's scenario file, relative to the soak's directory.
+pub fn scenario_of(cell: usize) -> PathBuf {
+    PathBuf::from(format!("cells/{cell}.toml"))
+}
+
+impl Summary {
+    /// The kinds of failure that keep the soak from passing.
+    pub fn counting(&self) -> impl Iterator<Item = &GroupSummary> {
+        self.groups.iter().filter(|it| it.counting > 0 && !it.is_further_path())
+    }
+
+    pub fn new(
+        plan: &Plan,
+        tally: &Tally,
+        state: State,
+        now_unix_ms: u64,
+        criteria: Criteria,
+    ) -> Summary {
+        let today = Day::of(now_unix_ms);
+        // A shard, or a stopped soak, need not have reached every cell.
+        let is_complete =
+            plan.shard == Shard::WHOLE && matches!(state, State::Ended | State::Merged);
+        let outcome = tally.outcome(today, criteria, is_complete);
+
+        let names = Names { plan };
+        let (origins, comparison) = (causes::origins(tally, today), tally.night.compare());
+        let groups = tally.groups.iter().filter(|(_, it)| !tally.is_left_to_base(it));
+        let mut groups = Vec::from_iter(groups.map(|(key, group)| GroupSummary {
+            follows: origins.get(key).and_then(|it| it.signature.clone()),
+            ..names.group(key, group, tally, today)
+        }));
+        groups.sort_by_key(|group| (group.counting == 0, u64::MAX - group.count));
+
+        let mut undecided_groups: Vec<UndecidedSummary> = tally
+            .undecided
+            .iter()
+            .map(|(kind, set)| UndecidedSummary {
+                checks: kind.checks.clone(),
+                count: set.count,
+                first: names.example(set),
+                kept: set.first.kept.clone(),
+            })
+            .collect();
+        undecided_groups.sort_by_key(|group| u64::MAX - group.count);
+        undecided_groups.truncate(LISTED_MAX);
+
+        let systems = tally.systems.iter().map(|(system, counts)| {
+            (system.clone(), SystemSummary { runs: counts.runs, violations: counts.failed })
+        });
+        let mut faults: Option<Faults> = None;
+        for of_cell in tally.cells.iter().filter_map(|cell| cell.faults.as_ref()) {
+            add_faults(faults.get_or_insert_default(), of_cell);
+        }
+        let unproven = groups.iter().filter(|it| it.counting > 0).find_map(|it| {
+            Some(format!(
+                "`{}` may not be fixed: {}; `replay --variants` on its kept run can supply them",
+                it.title, it.recurrence?
+            ))
+        });
+        let unchecked = tally.cells.iter().filter_map(|cell| cell.unchecked.clone());
+        let mut causes = causes::all(tally, &comparison, &origins, today);
+        causes.retain(|it| it.is_known || plan.base.is_none());
+
+        let edits = Vec::from_iter(
+            groups.iter().filter(|it| it.counting > 0).flat_map(|it| it.edits.clone()),
+        );
+        let is_night = plan.base.is_none() && !plan.cells.is_empty();
+        Summary {
+            table: Vec::new(),
+            known_file: None,
+            known_text: updated(&tally.known().text, &edits, now_unix_ms).filter(|_| is_night),
+            known_source: tally.known().path.clone(),
+            change: ChangeSummary::new(plan, tally, criteria, outcome),
+            causes,
+            memory: comparison.memory,
+            caveats: tally.caveats.clone(),
+            ok: tally.ok,
+            ok_under_faults: tally.ok_under_faults,
+            disruption: tally.disruption,
+            faults,
+            unchecked_properties: unchecked.flatten().collect(),
+            format: SUMMARY_FORMAT,
+            state,
+            outcome: outcome.as_str(),
+            exit_code: outcome.exit_code(),
+            began_unix_ms: plan.began_unix_ms,
+            updated_unix_ms: now_unix_ms,
+            runs: tally.counts.runs,
+            planned: if state == State::Merged { plan.runs } else { plan.shard_runs() },
+            violations: tally.counts.failed,
+            undecided: tally.counts.undecided,
+            vacuous_branches: Criteria::searched_runs(tally),
+            ineffective_runs: criteria.ineffective_runs(tally),
+            known_runs: tally.accepted_runs(today),
+            untested_runs: tally.untested_runs(),
+            unexamined: tally.unexamined.clone(),
+            fixed_runs: tally.runs_in(|key, it| {
+                plan.base.is_none() && !key.is_known && tally.counting(it, today) == 0
+            }),
+            cpu_ms: tally.cpu_ms,
+            undecided_max: criteria.undecided_max,
+            undecided_reason: unproven
+                .or_else(|| criteria.unmet(tally, is_complete))
+                .filter(|_| outcome == Outcome::Undecided),
+            stopped_early: stopped_early(plan, tally.counts.runs, state),
+            problem: None,
+            harness_failures: tally.counts.harness_failed,
+            harness_failure: tally.harness_failures.as_ref().map(|set| names.example(set)),
+            groups,
+            undecided_groups,
+            known_failures: KnownSummary::all(tally, &comparison.absent, now_unix_ms),
+            cells_undecided: tally.cells_undecided(),
+            cells: (0..plan.cells.len()).map(|cell| names.cell(cell, tally)).collect(),
+            systems: systems.collect(),
+            exercised: tally.exercised.as_ref().map(Coverage::report),
+            code_coverage: tally.code_coverage.report(),
+            is_searched: plan.searches().any(|it| it != Search::Random)
+                || !plan.profiles.is_empty(),
+            episodes: None,
+            sequences: None,
+            functions: Arc::clone(&tally.code_coverage),
+            discovery: (tally.discoveries.as_ref()).map(|it| {
+                Discovery::new(it, tally.branches, plan.began_unix_ms, tally.last_unix_ms)
+            }),
+        }
+    }
+
+    /// The summary of a soak or merge that failed with a configuration error.
+    pub fn not_started(why: &str, state: State, now_unix_ms: u64, criteria: Criteria) -> Summary {
+        let tally = Tally::new(0, Known::default());
+        Summary::new(&Plan::empty(now_unix_ms), &tally, state, now_unix_ms, criteria)
+            .ended_by(&Problem { exit_code: exit_code::USAGE, text: why.to_owned() })
+    }
+
+    /// Adds a problem, which may worsen the outcome.
+    #[must_use]
+    pub fn ended_by(self, problem: &Problem) -> Summary {
+        let exit_code = exit_code::worst(self.exit_code, problem.exit_code);
+        Summary {
+            outcome: Outcome::of(exit_code).as_str(),
+            exit_code,
+            undecided_reason: self.undecided_reason.filter(|_| exit_code == exit_code::UNKNOWN),
+            problem: Some(problem.text.clone()),
+            change: self.change.map(|it| it.with_outcome(Outcome::of(exit_code))),
+            ..self
+        }
+    }
+
+    /// The command that reproduces a run, given the soak's directory.
+    pub fn command(&self, run: &Example, folder: &Path) -> Option<String> {
+        let cell =
+            self.cells.iter().find(|cell| cell.name == run.cell && run.experiment.is_none())?;
+        let scenario = shown(folder.join(run.scenario.as_ref().unwrap_or(&cell.scenario)));
+        let seed = run.scenario.as_ref().map_or(format!(" --seed {}", run.seed), |_| String::new());
+        Some(format!("whitewater run {}{seed}", quoted(&scenario)))
+    }
+
+    /// Every run that the summary cites.
+    pub fn examples(&self) -> impl Iterator<Item = &Example> {
+        let patterns = self.groups.iter().flat_map(|it| &it.patterns).map(|it| &it.first);
+        let undecided = self.undecided_groups.iter().map(|it| &it.first);
+        let failures = self.groups.iter().map(|it| &it.first);
+        failures.chain(patterns).chain(undecided).chain(&self.harness_failure)
+    }
+
+    pub fn to_json(&self) -> String {
+        let mut text = serde_json::to_string_pretty(self).expect("a summary has string keys");
+        text.push('\n');
+        text
+    }
+}
+
+fn stopped_early(plan: &Plan, runs: u64, state: State) -> Option<String> {
+    let cause = match state {
+        State::Running | State::Merged => return None,
+        State::Ended => "it ran out of time and stopped early",
+        State::Stopped => "it was stopped early",
+        State::Interrupted => "it was interrupted and stopped early",
+    };
+    match (plan.shard_runs(), plan.length) {
+        (Some(all), _) => (runs < all).then(|| format!("{cause}, after {runs} of {all} runs")),
+        (None, Some(length)) if state != State::Ended => {
+            Some(format!("{cause}, before its {length} were over"))
+        }
+        (None, _) => None,
+    }
+}
+
+/// Builds the parts of a summary that need the plan's cell names and scenarios.
+struct Names<'a> {
+    plan: &'a Plan,
+}
+
+impl Names<'_> {
+    fn name(&self, cell: usize) -> String {
+        self.plan.cells.get(cell).map(|cell| cell.name.clone()).unwrap_or_default()
+    }
+
+    fn example(&self, set: &RunSet) -> Example {
+        let first = &set.first;
+        let origin = first.origin.as_ref().filter(|_| first.cell < self.plan.cells.len());
+        Example {
+            run: first.run,
+            seed: first.seed,
+            cell: self.name(first.cell),
+            reason: first.reason.clone(),
+            experiment: first.experiment.clone(),
+            scenario: first.scenario(),
+            seed_text: first.seed_text(),
+            branch: origin.map(|it| it.of(&self.plan.scenario(first.cell))),
+        }
+    }
+
+    fn group(&self, key: &GroupKey, group: &Group, tally: &Tally, today: Day) -> GroupSummary {
+        let counts = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
+        let runs = tally.counts.runs.max(group.all.count);
+        let mut patterns: Vec<PatternSummary> = group
+            .patterns
+            .iter()
+            .map(|(pattern, set)| PatternSummary {
+                pattern: pattern.clone(),
+                count: set.count,
+                first: self.example(set),
+            })
+            .collect();
+        patterns.sort_by_key(|pattern| u64::MAX - pattern.count);
+        patterns.truncate(LISTED_MAX);
+
+        let entries = tally.known().failure.iter().enumerate();
+        let known = entries.filter(|(entry, _)| group.known.contains(entry));
+        let (unaccepted, night) = (tally.unaccepted(group, today), &tally.night);
+        let is_candidate = |planned @ PlannedBug { bug, cells, .. }: &&PlannedBug| {
+            let shows = |it| FailurePattern::from(bug).matches_logged(it, &group.all.first.reason);
+            !planned.is_accepted()
+                && key.signature.as_ref().is_some_and(shows)
+                && group.cells.keys().any(|it| cells.contains(&self.name(*it)))
+        };
+        let candidates = Vec::from_iter(self.plan.known_bugs.iter().filter(is_candidate));
+
+        // A higher rate or a return needs a change to the existing entry, and no new one.
+        let objection = tally.objection(group);
+        let suggestions = match objection {
+            Some(Objection::Worse { .. } | Objection::Back { .. }) => Vec::new(),
+            _ => acceptance::suggestions(key, group, tally, &candidates),
+        };
+        let mut needs = BTreeSet::from_iter(group.shrink_result().map(|it| &it.steps));
+        let splits =
+            group.shrunk.values().filter(|it| it.shrunk.is_some() && needs.insert(&it.steps));
+
+        let planned = group.failures.range(..crate::soak::store::log::Record::FIRST_RETRY);
+        let clues = key.signature.iter().flat_map(|it| tally.contrast.clues(it));
+
+        GroupSummary {
+            splits: splits.cloned().collect(),
+            objection,
+            remarks: acceptance::remarks(key, group, tally),
+            edits: acceptance::edits(key, group, tally, &suggestions, today),
+            suggestions,
+            candidates: candidates.iter().map(|it| it.bug.name()).collect(),
+            signature: key.signature.clone(),
+            signatures: group.signatures.clone(),
+            title: key.title(),
+            checks: group.checks.iter().cloned().collect(),
+            is_known: key.is_known,
+            count: group.all.count,
+            unsteered: FailureRate {
+                failed: group.unsteered,
+                runs: tally.cells.iter().map(|it| it.unsteered.runs).sum(),
+            },
+            counting: tally.counting(group, today),
+            recurrence: night.after_reruns(&unaccepted),
+            reruns_passed: unaccepted.iter().filter(|it| night.has_passed(it)).count() as u64,
+            reruns_pending: unaccepted.iter().filter(|it| night.needs_rerun(it)).count() as u64,
+            rate: group.all.count as f64 / runs.max(1) as f64,
+            interval_95: wilson(counts(group.all.count), counts(runs)),
+            first: self.example(&group.all),
+            seeds: planned.take(LISTED_MAX).map(|(run, _)| self.plan.seed_of(*run)).collect(),
+            cells: group.cells.keys().map(|cell| self.name(*cell)).collect(),
+            systems: group.systems.clone(),
+            clues: clues.filter(|it| it.fault().is_none_or(|it| group.may_need(it))).collect(),
+            follows: None,
+            rates: tally.rates(group),
+            omitted: tally.omitted_for(key),
+            patterns,
+            known: known.map(|(_, known)| known.reason.clone()).collect(),
+            kept: group.kept.as_ref().map(|it| it.folder.clone()),
+            shrunk: group.shrink_result().cloned(),
+        }
+    }
+
+    fn cell(&self, cell: usize, tally: &Tally) -> CellSummary {
+        let of = &tally.cells[cell];
+        let names = tally.night.setting.cells[cell]
+            .checks
+            .iter()
+            .chain(of.violated.keys())
+            .chain(of.undecided.keys());
+        let mut names: Vec<&String> = names.collect();
+        names.sort();
+        names.dedup();
+
+        let check = |name: &String| {
+            let CheckTally { violations, known } =
+                of.violated.get(name).copied().unwrap_or_default();
+            let undecided = of.undecided.get(name).copied().unwrap_or_default();
+            // A run and its rerun may both have violated the check.
+            let (violations, known) = (violations.min(of.counts.runs), known.min(of.counts.runs));
+            CheckSummary { name: name.clone(), violations, known, undecided }
+        };
+
+        CellSummary {
+            name: self.name(cell),
+            scenario: scenario_of(cell),
+            runs: of.counts.runs,
+            violations: of.counts.failed,
+            undecided: of.counts.undecided,
+            checks: names.into_iter().map(check).collect(),
+            unchecked_properties: of.unchecked.clone().unwrap_or_default(),
+            faults: of.faults.clone(),
+        }
+    }
+}
+
+#[cfg(test)]
+pub mod tests;

@@ -1,0 +1,18 @@
+//! Chooses the next run of a soak, executes it, and turns its result into a record of the log.
+//!
+//! `strategy` has the loop. The other modules each supply one kind of run, or one limit on runs.
+
+pub(crate) mod damping;
+pub(crate) mod downtime;
+pub(crate) mod effort;
+pub(crate) mod experiments;
+pub(crate) mod features;
+pub mod guides;
+pub(crate) mod inquiries;
+pub(crate) mod jobs;
+pub mod observe;
+pub(crate) mod refusals;
+pub(crate) mod retries;
+pub(crate) mod shrinker;
+pub(crate) mod stages;
+pub(crate) mod strategy;

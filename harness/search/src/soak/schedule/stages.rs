@@ -1,0 +1,172 @@
+//! The order of a soak of the workload `api` or of the SQL client, and the damping of templates.
+//!
+//! Most differences need no fault and are soon overwritten, so dense runs come first. Restarts and
+//! actions follow, and then all faults. The earlier stages keep a share of the later runs.
+
+use cluster::system::api::Api;
+use judge::triage::origin::Stage;
+use workloads::random::Stream;
+
+use crate::run::Prepared;
+use crate::soak::store::log::Omitted;
+use crate::soak::tally::Tally;
+
+/// The length of each of the first two stages is this many runs for each group, and two more.
+const RUNS_PER_GROUP: u64 = 2;
+/// The stages of later runs. `None` has all faults.
+const MIX: [Option<Stage>; 5] =
+    [Some(Stage::Dense), Some(Stage::Dense), Some(Stage::Dense), Some(Stage::Recoveries), None];
+/// Dense runs soon stop finding anything new, so after this many lengths of a stage they give way.
+const LATE: u64 = 10;
+const LATE_MIX: [Option<Stage>; 5] =
+    [Some(Stage::Dense), Some(Stage::Recoveries), None, None, None];
+/// A failure is damped once this many runs have it, in this share of the runs.
+const FAILURES_MIN: u64 = 3;
+const DAMPED_SHARE: f64 = 0.75;
+/// The share of runs that may still draw a group that never succeeds.
+const RETRY_SHARE: f64 = 0.05;
+
+/// The stage of a cell's run with this index. Faults that the user has selected get every run.
+pub fn stage(prepared: &Prepared, api: &Api, index: u64, seed: u64) -> Option<Stage> {
+    let mut draw = Stream::new(seed, "stage").at(0);
+    let stage = match index / (RUNS_PER_GROUP * api.groups().len() as u64 + 2) {
+        _ if !cluster::nemesis::are_all(&prepared.scenario().faults) => None,
+        0 => Some(Stage::Dense),
+        1 => Some(Stage::Recoveries),
+        2..LATE => *draw.pick(&MIX)?,
+        LATE.. => *draw.pick(&LATE_MIX)?,
+    };
+
+    // Without faults, a single node has nothing to be compared with.
+    stage.map(|it| if prepared.scenario().nodes > 1 { it } else { Stage::Recoveries })
+}
+
+/// Whether a run of the SQL client with this index has nothing but rounds, and no faults. Every
+/// second run does at first, and later every fourth.
+pub fn has_only_rounds(prepared: &Prepared, index: u64) -> bool {
+    let faults = &prepared.scenario().faults;
+    let is_open = cluster::nemesis::are_all(faults) || *faults == ["none"];
+    prepared.has_rounds() && is_open && index % if index < 4 * LATE { 2 } else { 4 } == 1
+}
+
+/// For each frequent failure, the template that most often was in its last burst. A wrong choice
+/// corrects itself, because the failure then recurs with the others.
+pub fn damped(tally: &Tally, api: &Api, cell: usize, seed: u64) -> Omitted {
+    let (mut draw, mut all) = (Stream::new(seed, "damped templates").at(0), Omitted::new());
+    let mut left = Vec::from_iter(&api.commands);
+
+    for (key, group) in &tally.groups {
+        let is_frequent = group.cells.get(&cell).is_some_and(|it| *it >= FAILURES_MIN);
+        let Some(signature) =
+            key.signature.as_ref().filter(|_| is_frequent && draw.chance(DAMPED_SHARE))
+        else {
+            continue;
+        };
+
+        // Every run has a group's first template, and one without it may test nothing.
+        let weight =
+            |(name, count): (&String, &u64)| if api.is_first(name) { *count } else { 2 * count };
+        let bursts = group
+            .last_bursts
+            .iter()
+            .filter(|(name, _)| !tally.cells[cell].refusals.is_needed(name));
+        let most = bursts.clone().map(weight).max();
+        let suspects = bursts.filter(|it| Some(weight(*it)) == most);
+        let suspects = Vec::from_iter(suspects.map(|(name, _)| name));
+        let is_covered = suspects.iter().any(|name| all.values().any(|it| it == *name));
+        let chosen =
+            draw.pick(&suspects).and_then(|name| left.iter().position(|it| it.name == **name));
+
+        // Each group keeps at least half of its templates.
+        let has_enough = |at: &usize| {
+            let is_sibling = |group: &&String| **group == left[*at].group;
+            let all = api.commands.iter().map(|it| &it.group).filter(is_sibling).count();
+            2 * (left.iter().map(|it| &it.group).filter(is_sibling).count() - 1) >= all
+        };
+        if let Some(at) = chosen.filter(|it| !is_covered && has_enough(it)) {
+            all.insert(signature.clone(), left.remove(at).name.clone());
+        }
+    }
+    all
+}
+
+/// The groups that a run omits, because none of their templates has ever succeeded. A few runs keep
+/// them, since another configuration or version may accept them.
+pub fn futile_groups(tally: &Tally, api: &Api, cell: usize, seed: u64) -> Vec<String> {
+    let has_succeeded = |source: &String| {
+        tally.exercised.as_ref().is_some_and(|it| it.templates.get(source) == Some(&true))
+    };
+    let is_futile = |group: &&str| {
+        let mut sources = api.commands.iter().filter(|it| it.group == *group).map(|it| &it.source);
+        !sources.clone().any(has_succeeded)
+            && sources.any(|it| tally.cells[cell].refusals.of(it) >= RUNS_PER_GROUP)
+    };
+
+    let futile = Vec::from_iter(api.groups().into_iter().filter(is_futile).map(str::to_owned));
+    let is_retry = Stream::new(seed, "futile groups").at(0).chance(RETRY_SHARE);
+    if is_retry || futile.len() == api.groups().len() { Vec::new() } else { futile }
+}
+
+#[cfg(test)]
+mod tests {
+    use results::Overall;
+
+    use super::*;
+    use crate::soak::store::log::Record;
+    use crate::soak::testing::{failed, record};
+
+    #[test]
+    fn the_template_that_precedes_a_frequent_failure_is_omitted_from_most_runs() {
+        let (api, mut tally) = (cluster::testing::api(), Tally::new(1, Default::default()));
+        for (run, other) in (0..).zip(["DELETE-ids", "POST-ids", "DELETE-ids"]) {
+            assert!(damped(&tally, &api, 0, run).is_empty());
+            let last_burst = ["PUT-kv", "PUT-kv-2", other].map(str::to_owned).into();
+            tally.add(&Record { last_burst, ..failed(run, &["replicas: kv"]) }, "");
+        }
+
+        let all =
+            Vec::from_iter((0..100).flat_map(|seed| damped(&tally, &api, 0, seed).into_values()));
+        assert!((60..90).contains(&all.len()) && all.iter().all(|it| it == "PUT-kv-2"), "{all:?}");
+    }
+
+    #[test]
+    fn a_template_is_restored_if_another_stops_succeeding() {
+        let (api, mut tally) = (cluster::testing::api(), Tally::new(1, Default::default()));
+        let is_omitted =
+            |tally: &Tally| (0..20).any(|seed| !damped(tally, &api, 0, seed).is_empty());
+        for run in 0..3 {
+            tally.add(
+                &Record {
+                    last_burst: ["POST-ids".into()].into(),
+                    ..failed(run, &["replicas: ids"])
+                },
+                "",
+            );
+        }
+
+        for run in 3..6 {
+            assert!(is_omitted(&tally));
+            let omitted = [("replicas: ids".into(), "POST-ids".into())].into();
+            let refused = ["DELETE /ids/<id>".into()].into();
+            tally.add(&Record { omitted, refused, ..record(run, Overall::Valid, &[]) }, "");
+        }
+        assert!(!is_omitted(&tally));
+    }
+
+    #[test]
+    fn a_group_is_omitted_until_one_of_its_templates_succeeds() {
+        let (api, mut tally) = (cluster::testing::api(), Tally::new(1, Default::default()));
+        let omitting = |tally: &Tally| {
+            (0..100).filter(|it| futile_groups(tally, &api, 0, *it) == ["kv"]).count()
+        };
+        for run in 0..2 {
+            assert_eq!(omitting(&tally), 0);
+            let refused = ["PUT /kv/<key> 1".into()].into();
+            tally.add(&Record { refused, ..record(run, Overall::Unknown, &[]) }, "");
+        }
+        assert!((80..100).contains(&omitting(&tally)));
+
+        tally.exercised.get_or_insert_default().templates.insert("PUT /kv/<key> 2".into(), true);
+        assert_eq!(omitting(&tally), 0);
+    }
+}
