@@ -4,7 +4,7 @@ use std::path::Path;
 
 use cluster::testing::steps;
 
-use crate::triage::finding::Cause;
+use crate::triage::finding::StoredFinding;
 use crate::triage::known::Known;
 
 /// Parses the text of a `--known` file.
@@ -18,11 +18,11 @@ pub fn entries(keys: &[&str]) -> Known {
     known(&String::from_iter(keys.iter().map(entry))).unwrap()
 }
 
-pub fn finding(signature: &str, before: &str) -> Cause {
-    Cause {
+pub fn finding(signature: &str, before: &str) -> StoredFinding {
+    StoredFinding {
         signature: signature.into(),
         reason: signature.to_owned(),
         steps: steps(before),
-        ..Cause::default()
+        ..StoredFinding::default()
     }
 }

@@ -8,7 +8,7 @@ use cluster::secrets::seen;
 use judge::causes;
 use judge::finding::{Examined, Finding, locate};
 use judge::signature::Signature;
-use judge::triage::finding::Cause;
+use judge::triage::finding::StoredFinding;
 use judge::triage::known::Known;
 use judge::triage::trial::{Observation, Wanted};
 use results::evidence::Omitted;
@@ -24,7 +24,7 @@ const REASON_BYTES_MAX: usize = 2_000;
 const OPERATIONS_MAX: usize = 100;
 
 /// Every finding of a verdict, the earliest first. Only with its `run` do they have steps.
-pub fn read(verdict: &RunVerdict, run: Option<&RunDir>) -> Vec<Cause> {
+pub fn read(verdict: &RunVerdict, run: Option<&RunDir>) -> Vec<StoredFinding> {
     let all = causes::every_cause(verdict);
     let mut steps = run.map(|run| steps_before(run, &all)).unwrap_or_default().into_iter();
     all.iter()
@@ -32,7 +32,7 @@ pub fn read(verdict: &RunVerdict, run: Option<&RunDir>) -> Vec<Cause> {
         .collect()
 }
 
-fn cause(found: &Finding, examined: Examined, steps: Steps) -> Cause {
+fn cause(found: &Finding, examined: Examined, steps: Steps) -> StoredFinding {
     let omitted = match examined {
         Examined::Partial { .. } => Some(Omitted::Findings),
         _ => found.repeats.as_ref().map(|_| Omitted::Repeats),
@@ -52,7 +52,7 @@ fn cause(found: &Finding, examined: Examined, steps: Steps) -> Cause {
         false => it.stacks.is_empty().then(|| seen::masked(&it.text)),
     });
     let mut aliases = found.aliases.iter().cloned();
-    Cause {
+    StoredFinding {
         signature: found.signature.clone(),
         by_log: aliases.next(),
         further_aliases: aliases.collect(),

@@ -9,7 +9,7 @@ use checker::transactions::{Isolation, Requirement, Waivers};
 use clap::Args;
 use cluster::host::panics;
 use cluster::system::observer::Library;
-use judge::subjects::{Discovery, Subject};
+use judge::inputs::{Discovery, Subject};
 use judge::triage::known::Known;
 use judge::{CheckerChoice, HistoryRules, Init, JudgeError};
 use results::history::Content;

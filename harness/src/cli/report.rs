@@ -10,7 +10,7 @@ use cluster::host::output_file;
 use cluster::host::shell::quoted;
 use cluster::manifest::Manifest;
 use judge::Watch;
-use judge::subjects::Subject;
+use judge::inputs::Subject;
 use results::code_coverage::CodeCoverage;
 use results::{BudgetLimits, RunDir, RunVerdict, ShouldStop, exit_code};
 use search::pack;

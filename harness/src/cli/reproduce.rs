@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use checker::transactions::{Isolation, Requirement, Waivers};
 use clap::Args;
 use cluster::host::cpu_meter::CpuMeter;
-use judge::subjects::{Discovery, Subject};
+use judge::inputs::{Discovery, Subject};
 use judge::{CheckerChoice, HistoryRules, Init};
 use results::history::HistorySource;
 use results::{DEFAULT_OUT, PartialSettings, Span, exit_code};

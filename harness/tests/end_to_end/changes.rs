@@ -91,7 +91,7 @@ fn an_open_suspicion_is_settled_by_its_command_or_by_a_resumed_soak() {
     let command = page.split('`').find(|it| it.starts_with("whitewater shrink")).unwrap();
     assert!(shell(&scene, &format!("{command} || echo exit $?")).ends_with("exit 1\n"));
 
-    // This is what a kill during the inquiry leaves.
+    // This is what a kill during the attribution leaves.
     shell(&scene, "cd pr/latest; rm summary.json; sed -i /inquiry/d runs.jsonl");
     scene.whitewater("soak merge pr/latest --out merged").expect(UNKNOWN);
     soak(&scene, flags, VIOLATION);

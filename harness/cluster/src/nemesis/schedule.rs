@@ -9,13 +9,13 @@
 pub mod availability;
 pub mod confirmation;
 pub(crate) mod due;
-pub mod finale;
-pub mod focus;
+pub mod final_faults;
 pub mod follow_up;
 pub mod heuristics;
 pub mod moments;
-pub mod relay;
+pub mod rolling_crashes;
 pub mod stage;
+pub mod swarm;
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -26,7 +26,7 @@ use super::FaultKind;
 pub use super::schedule::due::{Due, DueMoment, Pace, Turn};
 use super::schedule::heuristics::{Heuristic, Heuristics};
 use super::schedule::moments::{Moment, consequences_of, ended_by, joined_at};
-use super::schedule::relay::Relay;
+use super::schedule::rolling_crashes::RollingCrashes;
 
 /// Intervals and durations are uniform in this range, in percent of their mean.
 const SPREAD_PERCENT: std::ops::Range<u64> = 25..176;
@@ -87,7 +87,7 @@ pub struct Schedule {
     /// The kinds not yet dealt since the last shuffle.
     deck: Vec<usize>,
     /// Draws rolling crashes, if they are enabled.
-    relay: Option<Relay>,
+    relay: Option<RollingCrashes>,
     /// The remaining faults of the current rolling crash.
     rolling_crash: VecDeque<Due>,
     /// The id of the next fault.
@@ -98,7 +98,7 @@ pub struct Schedule {
 
 impl Schedule {
     /// Inserts rolling crashes between the other faults.
-    pub fn with_relay(self, relay: Option<Relay>) -> Schedule {
+    pub fn with_relay(self, relay: Option<RollingCrashes>) -> Schedule {
         Schedule { relay, ..self }
     }
 }

@@ -10,7 +10,7 @@ pub(crate) mod pending_fault;
 mod planning;
 mod quiet;
 mod records;
-mod respite;
+mod recovery_wait;
 pub(crate) mod restarts;
 mod slow_syncs;
 mod source;
@@ -89,8 +89,8 @@ pub struct Faults {
     /// The fault groups in which at least one fault has taken effect.
     effective: BTreeSet<&'static str>,
     starvation: starvation::Starvation,
-    respite: respite::Respite,
-    /// The faults of `nemesis::finale`, until the workload begins.
+    recovery_wait: recovery_wait::FaultDelay,
+    /// The faults of `final_faults`, until the workload begins.
     fixed: Vec<(Nanos, PendingFault)>,
 }
 
@@ -179,7 +179,7 @@ impl Faults {
             rejoining: Default::default(),
             queue,
             traps: Traps::new(stalls, seed),
-            respite: respite::Respite::new(seed, plan.heuristics),
+            recovery_wait: recovery_wait::FaultDelay::new(seed, plan.heuristics),
             fixed: source::fixed(&plan, seed),
             source,
             clients: (0..clients.count).map(client_name).collect(),
@@ -452,7 +452,7 @@ impl Faults {
 
     fn heal(&mut self, id: FaultId, now: Nanos, nodes: &mut Nodes, out: &mut Vec<Action>) {
         let Some(fault) = self.active.remove(&id) else { return };
-        self.respite.healed(now);
+        self.recovery_wait.healed(now);
         let kept = fault.on_members.majority();
         self.rejoining.healed(
             now,

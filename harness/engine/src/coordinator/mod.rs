@@ -8,7 +8,7 @@
 //! with all faults healed and the workload still running; final reads of every live key; shutdown.
 
 mod compare;
-mod director;
+mod episode_runner;
 pub mod event;
 mod faults;
 mod limits;
@@ -40,7 +40,7 @@ use workloads::generator::Generators;
 use compare::continuity::Continuity;
 use compare::replicas::Replicas;
 use compare::rounds::Rounds;
-use director::{Cluster, Director};
+use episode_runner::{Cluster, EpisodeRunner};
 use event::{Action, Armed, Ending, Event, Invoke, Nanos, Note, Traffic, nanos};
 use faults::Faults;
 pub use limits::{ORDERLY_STOP, OVERDUE_MAX};
@@ -83,7 +83,7 @@ pub struct Coordinator {
     support: Option<Support>,
 
     faults: Faults,
-    director: Option<Director>,
+    episode_runner: Option<EpisodeRunner>,
     /// The latest [`Action::WatchSites`].
     watches: Vec<SiteWatch>,
 
@@ -92,8 +92,8 @@ pub struct Coordinator {
     /// Present if nodes support `local-read`.
     replicas: Option<Replicas>,
     continuity: Continuity,
-    silence: Option<progress::silence::Account>,
-    roll_call: Option<progress::roll_call::RollCall>,
+    detector: Option<progress::failure_detector::FailureDetector>,
+    health_probe: Option<progress::health_probe::HealthProbe>,
     /// Whether a wait after the last heal has reached its limit, so that stacks may be of use.
     seems_stuck: bool,
     is_deterministic: bool,
@@ -155,13 +155,13 @@ impl Coordinator {
             commands: workload::commands::Scheduler::new(&plan),
             rounds: Rounds::new(&plan),
             continuity: Continuity::new(&plan),
-            silence: progress::silence::Account::new(&plan),
-            roll_call: progress::roll_call::RollCall::new(&plan),
+            detector: progress::failure_detector::FailureDetector::new(&plan),
+            health_probe: progress::health_probe::HealthProbe::new(&plan),
             seems_stuck: false,
             is_deterministic: plan.is_deterministic,
             aim: aims.then(|| Aim::new(seed, &plan.faults.moments)),
             support: Some(support),
-            director: Director::new(&plan),
+            episode_runner: EpisodeRunner::new(&plan),
             watches: Vec::new(),
             host_load: HostLoad::new(&plan),
             replicas: Replicas::new(&plan.clients, plan.faults.pace.length),
@@ -205,7 +205,7 @@ impl Coordinator {
         };
         if !branch.keep_faults {
             self.faults.reseed(now, branch.seed);
-            self.director.iter_mut().for_each(|it| it.reseed(branch.seed));
+            self.episode_runner.iter_mut().for_each(|it| it.reseed(branch.seed));
         }
         let host = branch.strike.and_then(|it| (it as usize).checked_sub(1));
         if let Some((host, node)) = host.and_then(|it| Some((it, self.nodes.ids.get(it)?))) {
@@ -272,7 +272,7 @@ impl Coordinator {
             self.phase,
             Phase::Comparing | Phase::Concluding | Phase::Sampling { .. } | Phase::Stopping { .. }
         );
-        self.silence.as_ref().is_some_and(|it| it.has_waited || is_last)
+        self.detector.as_ref().is_some_and(|it| it.has_waited || is_last)
     }
 
     /// The manifest note whose emission makes a real-time driver start its load probes.
@@ -320,7 +320,7 @@ impl Coordinator {
         }
 
         let is_late_reply = matches!(event, Event::AnsweredLate { .. });
-        self.silence.iter_mut().for_each(|it| it.observe(now, &event, &self.nodes));
+        self.detector.iter_mut().for_each(|it| it.observe(now, &event, &self.nodes));
         self.dispatch(now, event, &mut out);
         if is_late_reply {
             return out;
@@ -332,14 +332,14 @@ impl Coordinator {
         }
 
         let followed = out.len();
-        self.director.iter_mut().for_each(|it| it.follow(&out));
+        self.episode_runner.iter_mut().for_each(|it| it.follow(&out));
         self.advance(now, &mut out);
-        self.director.iter_mut().for_each(|it| it.follow(&out[followed..]));
+        self.episode_runner.iter_mut().for_each(|it| it.follow(&out[followed..]));
         self.publish_watches(&mut out);
         // The exit of a test command says nothing about any one node.
-        if let Some(silence) = self.silence.as_mut().filter(|_| self.commands.is_none()) {
-            silence.follow(now, &out, self.faults.disturbance(&self.nodes));
-            self.roll_call.iter_mut().for_each(|it| it.follow(&out));
+        if let Some(detector) = self.detector.as_mut().filter(|_| self.commands.is_none()) {
+            detector.follow(now, &out, self.faults.disturbance(&self.nodes));
+            self.health_probe.iter_mut().for_each(|it| it.follow(&out));
         }
 
         if let Some(aim) = &mut self.aim {
@@ -357,28 +357,30 @@ impl Coordinator {
 
     /// What the episodes did, if the run has any.
     pub fn episodes(&self) -> Option<&cluster::nemesis::episode::Log> {
-        self.director.as_ref().map(|it| &it.log)
+        self.episode_runner.as_ref().map(|it| &it.log)
     }
 
-    /// Lets the director act, if there is one.
+    /// Lets the episode runner act, if there is one.
     fn direct<T>(
         &mut self,
         now: Nanos,
         out: &mut Vec<Action>,
-        act: impl FnOnce(&mut Director, &mut Cluster<'_>) -> T,
+        act: impl FnOnce(&mut EpisodeRunner, &mut Cluster<'_>) -> T,
     ) -> Option<T> {
-        let Coordinator { director, faults, nodes, clients, workload, .. } = self;
+        let Coordinator { episode_runner, faults, nodes, clients, workload, .. } = self;
         let (commands, rounds) = (self.commands.as_mut(), self.rounds.as_mut());
         let versioned = self.replicas.as_mut().and_then(|it| it.versioned.as_mut());
         let mut cluster =
             Cluster { now, faults, nodes, clients, workload, commands, rounds, versioned, out };
-        director.as_mut().map(|it| act(it, &mut cluster))
+        episode_runner.as_mut().map(|it| act(it, &mut cluster))
     }
 
     /// Sends the driver the sites that the triggers wait for, whenever they change.
     fn publish_watches(&mut self, out: &mut Vec<Action>) {
-        let others =
-            self.clients.conditions().chain(self.director.iter().flat_map(Director::condition));
+        let others = self
+            .clients
+            .conditions()
+            .chain(self.episode_runner.iter().flat_map(EpisodeRunner::condition));
         let others = others.filter_map(|it| it.watch(&self.nodes.ids));
         let watches = self.faults.watches(&self.nodes.ids).chain(others);
         let watches: Vec<SiteWatch> = watches.filter(|_| self.is_under_faults()).collect();
@@ -416,14 +418,14 @@ impl Coordinator {
             }
 
             Event::Answered { client, msg_id, reply } if Replicas::is_own(msg_id) => {
-                self.roll_call.iter_mut().for_each(|it| _ = it.reader.end(client, msg_id));
+                self.health_probe.iter_mut().for_each(|it| _ = it.reader.end(client, msg_id));
                 self.replicas.iter_mut().for_each(|it| it.ended(now, client, msg_id, Ok(&reply)));
                 self.rounds
                     .iter_mut()
                     .for_each(|it| it.scanner.ended(now, client, msg_id, Ok(&reply)));
             }
             Event::AttemptEnded { client, msg_id, why, .. } if Replicas::is_own(msg_id) => {
-                self.roll_call.iter_mut().for_each(|it| _ = it.reader.end(client, msg_id));
+                self.health_probe.iter_mut().for_each(|it| _ = it.reader.end(client, msg_id));
                 self.replicas.iter_mut().for_each(|it| it.ended(now, client, msg_id, Err(&why)));
                 self.rounds
                     .iter_mut()
@@ -539,7 +541,9 @@ impl Coordinator {
             Event::Reached(visits) => {
                 visits.iter().for_each(|visit| self.seen(now, &Seen::Site(visit), 0));
             }
-            Event::Surveyed(points) => self.director.iter_mut().for_each(|it| it.surveyed(&points)),
+            Event::Surveyed(points) => {
+                self.episode_runner.iter_mut().for_each(|it| it.surveyed(&points))
+            }
             Event::NoSites(why) => self.faults.close_traps(now, &why, out),
             Event::Stalled { node, fault, is_held } => {
                 let evidence = FaultEvidence::Stalled { thread_of: node, effective: is_held };
@@ -575,7 +579,7 @@ impl Coordinator {
         if self.is_under_faults() {
             self.faults.seen(now, seen, late);
             self.clients.seen(now, seen, late);
-            self.director.iter_mut().for_each(|it| it.seen(seen));
+            self.episode_runner.iter_mut().for_each(|it| it.seen(seen));
             self.aim.iter_mut().for_each(|aim| aim.seen(seen, &mut self.clients));
         }
     }

@@ -12,12 +12,12 @@ use protocol::NodeId;
 use super::Coordinator;
 use super::compare::replicas::Replicas;
 use super::compare::rounds::{Context, Goal, Rounds};
-use super::director::Director;
+use super::episode_runner::EpisodeRunner;
 use super::event::{Action, Ending, Nanos, Note, Report, nanos};
 use super::limits;
 use super::nodes::{Node, Process};
+use super::progress::failure_detector::FailureDetector;
 use super::progress::recovery::RecoveryWait;
-use super::progress::silence::Account;
 use super::workload::client::TargetedOp;
 use super::workload::support::Support;
 
@@ -105,7 +105,7 @@ impl Coordinator {
             Phase::Comparing => self.replicas.as_ref().and_then(Replicas::next_wakeup),
             Phase::Preparing => self.rounds.as_ref().map(|_| self.startup.until),
             Phase::Draining | Phase::Concluding => {
-                self.silence.as_ref().and_then(Account::repeat_at).filter(|at| *at > now)
+                self.detector.as_ref().and_then(FailureDetector::repeat_at).filter(|at| *at > now)
             }
             Phase::Closing | Phase::Finished => None,
         };
@@ -127,16 +127,16 @@ impl Coordinator {
         let arming = self.clients.next_arming().filter(|_| faults_may_act);
         let replicas = self.replicas.as_ref().filter(|_| !self.is_stopping());
         let versioned = replicas.and_then(|it| it.versioned.as_ref()?.next_wakeup());
-        let director = self.director.as_ref().filter(|_| faults_may_act);
-        let episode = director.and_then(|it| it.next_wakeup(now));
+        let episode_runner = self.episode_runner.as_ref().filter(|_| faults_may_act);
+        let episode = episode_runner.and_then(|it| it.next_wakeup(now));
         let rounds = self.rounds.as_ref().and_then(|it| it.next_wakeup(now));
 
-        let roll_call = self
-            .roll_call
+        let health_probe = self
+            .health_probe
             .as_ref()
             .filter(|_| faults_may_act)
-            .and_then(|it| it.next_wakeup(now, self.silence.as_ref()?));
-        [phase, faults, operator, clients, arming, versioned, episode, rounds, roll_call]
+            .and_then(|it| it.next_wakeup(now, self.detector.as_ref()?));
+        [phase, faults, operator, clients, arming, versioned, episode, rounds, health_probe]
             .into_iter()
             .flatten()
             .min()
@@ -173,9 +173,9 @@ impl Coordinator {
     }
 
     fn advance_rounds(&mut self, now: Nanos, out: &mut Vec<Action>) {
-        let silence = self.silence.as_ref().filter(|_| matches!(self.phase, Phase::Comparing));
-        let patience = silence.and_then(|it| it.patience(now));
-        let is_quorum_lost = silence.is_some() && self.is_quorum_lost();
+        let detector = self.detector.as_ref().filter(|_| matches!(self.phase, Phase::Comparing));
+        let wait_limit = detector.and_then(|it| it.wait_limit(now));
+        let is_quorum_lost = detector.is_some() && self.is_quorum_lost();
         let Coordinator { rounds: Some(rounds), faults, nodes, clients, workload, .. } = self
         else {
             return;
@@ -188,7 +188,7 @@ impl Coordinator {
             now,
             is_healed,
             epoch,
-            patience,
+            wait_limit,
             is_quorum_lost,
             nodes,
             clients,
@@ -230,7 +230,7 @@ impl Coordinator {
 
             if matches!(self.phase, Phase::Running { until } if now < until)
                 && !self.rounds.as_ref().is_some_and(Rounds::is_suspicious)
-                && self.direct(now, out, Director::advance) == Some(false)
+                && self.direct(now, out, EpisodeRunner::advance) == Some(false)
             {
                 self.phase = Phase::Running { until: now };
             }
@@ -242,14 +242,14 @@ impl Coordinator {
                 Phase::Closing => true,
                 _ => false,
             };
-            self.faults.silent = self.call_roll(now, out);
+            self.faults.silent = self.probe_nodes(now, out);
             if faults_act {
                 self.faults.count(self.totals());
                 self.clients.limit_writes(now);
 
                 self.faults.advance(now, &mut self.nodes, out);
                 if self.faults.restart_due_at == Some(now) {
-                    self.call_roll(now, out);
+                    self.probe_nodes(now, out);
                 }
                 self.clients.need_load(self.faults.awaits_effect());
                 if self.faults.take_rush() {
@@ -263,7 +263,7 @@ impl Coordinator {
             }
 
             if let (Phase::Comparing, Some(replicas)) = (&self.phase, &mut self.replicas) {
-                replicas.patience = self.silence.as_ref().and_then(|it| it.patience(now));
+                replicas.wait_limit = self.detector.as_ref().and_then(|it| it.wait_limit(now));
                 replicas.advance(now, out);
             }
 
@@ -401,7 +401,7 @@ impl Coordinator {
         // node is catching up. The fallbacks below are for systems without `status`.
         let has_status = self.commands.is_none() && self.nodes.have_status();
         self.recovery.may_extend &= !has_status;
-        self.roll_call.take_if(|_| has_status);
+        self.health_probe.take_if(|_| has_status);
         if !has_status && self.rounds.is_none() && !self.quirks.no_service_evidence {
             self.clients.watch_nodes();
         }
@@ -409,21 +409,21 @@ impl Coordinator {
         self.faults.rejoining.is_blind = self.commands.is_some();
         self.faults.begin(now, &self.nodes);
         self.exits.plan.doomed.iter().for_each(|node| self.nodes.stay_down(node));
-        let is_directed = self.director.is_some();
+        let is_directed = self.episode_runner.is_some();
         match &mut self.commands {
             Some(commands) => commands.drive(now, is_directed),
             None => self.clients.begin(now),
         }
         self.clients.is_directed = is_directed || self.rounds.is_some();
         self.pursue(now, Some(Goal::Work));
-        self.direct(now, out, Director::begin);
+        self.direct(now, out, EpisodeRunner::begin);
 
         let length = nanos(self.faults.plan.pace.length);
         Phase::Running { until: now.saturating_add(length).min(self.heal_at) }
     }
 
     fn close_faults(&mut self, now: Nanos, out: &mut Vec<Action>) -> Phase {
-        self.direct(now, out, Director::close);
+        self.direct(now, out, EpisodeRunner::close);
         self.faults.close(now, out);
         out.extend(self.clients.disarm().map(|why| Action::Note(Note::Unfired(why))));
         Phase::Closing
@@ -470,7 +470,7 @@ impl Coordinator {
     fn begin_recovery(&mut self, now: Nanos, out: &mut Vec<Action>) -> RecoveryWait {
         out.extend(self.host_load.healed(now).map(Action::Note));
         out.push(Action::Note(Note::Healed));
-        self.silence.iter_mut().for_each(|it| it.healed_at = Some(now));
+        self.detector.iter_mut().for_each(|it| it.healed_at = Some(now));
 
         let must_answer = |id: &NodeId| {
             let mut correct = self.nodes.correct();
@@ -534,7 +534,9 @@ impl Coordinator {
 
         // The surviving nodes must still answer what needs no peer.
         self.seems_stuck |= is_lost || recovery.waited >= recovery.limit;
-        self.silence.iter_mut().for_each(|it| it.is_stuck = !is_lost && !recovery.unmet.is_empty());
+        self.detector
+            .iter_mut()
+            .for_each(|it| it.is_stuck = !is_lost && !recovery.unmet.is_empty());
         out.push(Action::Note(Note::Recovery(recovery)));
         self.clients.drain(now, limits::FINAL_READS);
         Some(Phase::Draining)
@@ -592,7 +594,7 @@ impl Coordinator {
                     self.nodes
                         .ids
                         .iter()
-                        .filter(|id| self.silence.as_ref().is_some_and(|it| it.is_hung(id))),
+                        .filter(|id| self.detector.as_ref().is_some_and(|it| it.is_hung(id))),
                 );
                 replicas.exclude(|node| self.nodes.has_failed(node) || hung.contains(&node));
                 replicas.begin(now, self.workload.replica_keys());

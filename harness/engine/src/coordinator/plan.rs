@@ -144,7 +144,7 @@ pub enum Schedule {
     Availability(Terms, Option<Confirmation>),
     /// Faults are short, and leave time for blocks to be confirmed.
     Confirmation(Confirmation),
-    /// The director chooses the faults, and decides when clients invoke operations.
+    /// The episode runner chooses the faults, and decides when clients invoke operations.
     Episodes(Vec<Episode>),
 }
 
@@ -282,7 +282,7 @@ impl FaultPlan {
 
 impl Plan {
     /// The number of request senders: the clients, the operator, one for reading states
-    /// or for killing commands, and one for the roll call.
+    /// or for killing commands, and one for the health probe.
     pub fn senders(&self) -> usize {
         self.clients.count
             + 1

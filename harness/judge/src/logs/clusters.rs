@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use cluster::observe::library::Circles;
+use cluster::observe::library::Components;
 use protocol::NodeId;
 
 use super::file::LogFile;
@@ -251,15 +251,15 @@ impl<'a> Cluster<'a> {
 
     /// A segment of a node that no chain of votes and voters connects with the first nodes.
     fn second_circle(&self) -> Option<&'a Segment> {
-        let mut circles = Circles::default();
+        let mut components = Components::default();
         for (node, parts) in &self.nodes {
             let has_voters = parts.iter().any(|it| !it.segment.first.voters.is_empty());
-            circles.add(
+            components.add(
                 parts.iter().flat_map(|it| &it.segment.named).chain([node]).collect(),
                 has_voters,
             );
         }
-        circles.0.get(1)?.iter().find_map(|node| Some(self.nodes.get(*node)?[0].segment))
+        components.0.get(1)?.iter().find_map(|node| Some(self.nodes.get(*node)?[0].segment))
     }
 }
 

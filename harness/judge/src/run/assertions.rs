@@ -34,7 +34,7 @@ pub fn declare(run: &results::RunDir, manifest: &Manifest, scanned: &mut Scanned
     };
     let has_version = |path: &std::path::PathBuf| {
         results::history::HistorySource::path(&results::compressed::find(path))
-            .any_line(&crate::subjects::until_interrupted(), is_version)
+            .any_line(&crate::inputs::until_interrupted(), is_version)
     };
     let Scanned { assertions, coverage, files, .. } = scanned;
     let is_live = |host: &protocol::NodeId| {

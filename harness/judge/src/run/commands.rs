@@ -23,8 +23,8 @@ use super::activity::Activity;
 use crate::finding::{Checked, Examined, Finding, Findings};
 use crate::history::tally::Tally;
 use crate::history::{file, merge};
+use crate::inputs::{Discovery, Subject};
 use crate::signature::{OTHER, Signature};
-use crate::subjects::{Discovery, Subject};
 use crate::{HistoryJudged, HistoryRules, Init, Options};
 
 /// The check of exit codes and hangs.

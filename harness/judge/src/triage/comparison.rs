@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use super::finding::{Cause, Failure};
+use super::finding::{Failure, StoredFinding};
 use super::memory::{Count, Course, Memory, Sighting, Since, Soak, Track};
 use super::night::{Example, Night, RunKind, Source};
 use super::recurrence::{Presence, Recurrence};
@@ -140,7 +140,7 @@ impl Night {
             if let Some(moved) = moves.get(&track.finding.signature) {
                 track.finding.signature.clone_from(moved);
             } else if let Some(renamed) = self.renamed(&track.finding).next() {
-                track.finding = Cause { steps: track.finding.steps, ..renamed.clone() };
+                track.finding = StoredFinding { steps: track.finding.steps, ..renamed.clone() };
             }
 
             let failure = self.known.track(&track.finding, &cell.name);
@@ -176,7 +176,10 @@ impl Night {
     }
 
     /// This soak's findings that an earlier version would have given the signature of this one.
-    fn renamed<'a>(&'a self, old: &Cause) -> impl Iterator<Item = &'a Cause> + use<'a> {
+    fn renamed<'a>(
+        &'a self,
+        old: &StoredFinding,
+    ) -> impl Iterator<Item = &'a StoredFinding> + use<'a> {
         let is_current =
             old.examined.is_some() || self.examples.keys().any(|it| it.signature == old.signature);
         let pattern = old.signature.clone();
@@ -340,7 +343,7 @@ impl Night {
             origin: run.origin.clone(),
         };
 
-        let finding = Cause {
+        let finding = StoredFinding {
             reason: finding.shown_reason().clone(),
             masked_reason: None,
             ..finding.clone()

@@ -8,7 +8,7 @@ use crate::signature::Signature;
 
 /// A finding of a run: one anomaly of one key or object, one exit, or one alarm.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Cause {
+pub struct StoredFinding {
     pub signature: Signature,
     /// See [`crate::finding::Finding::aliases`]. The first keeps its released name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -35,15 +35,15 @@ pub struct Cause {
     pub text: Option<String>,
 }
 
-impl Cause {
+impl StoredFinding {
     /// Its signature and its aliases.
     pub fn names(&self) -> impl Iterator<Item = &Signature> {
         [&self.signature].into_iter().chain(&self.by_log).chain(&self.further_aliases)
     }
 
     /// Stands in for a later finding with the same signature, which is not recorded.
-    pub fn absorb(&mut self, later: &Cause) {
-        let has = |cause: &Cause, step| {
+    pub fn absorb(&mut self, later: &StoredFinding) {
+        let has = |cause: &StoredFinding, step| {
             cause.steps.has(step) && (cause.omitted.is_none() || cause.steps_of_repeats.has(step))
         };
         self.steps_of_repeats =

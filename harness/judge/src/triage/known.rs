@@ -11,7 +11,7 @@ use results::evidence::Omitted;
 use results::timeline::Op;
 use serde::{Deserialize, Serialize};
 
-use super::finding::{Cause, Failure};
+use super::finding::{Failure, StoredFinding};
 use super::pattern::{FailurePattern, is_check};
 use crate::signature::Signature;
 
@@ -167,7 +167,7 @@ pub struct Acceptance<'a> {
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Part<'a> {
     /// `None` for an older record without causes, which counts as a single failure.
-    pub cause: Option<&'a Cause>,
+    pub cause: Option<&'a StoredFinding>,
     /// The index of the entry that accepts it.
     pub entry: Option<usize>,
 }
@@ -197,7 +197,7 @@ impl KnownFailure {
     }
 
     /// Whether the finding has its signature, perhaps on a nearby source line.
-    fn names(&self, cause: &Cause) -> bool {
+    fn names(&self, cause: &StoredFinding) -> bool {
         let has_moved = |own: &Signature, found: &Signature| {
             let distance = own.line().zip(found.line()).map(|(from, to)| from.abs_diff(to));
             distance.is_some_and(|it| it <= LINES_MOVED_MAX) && own.in_any_build().matches(found)
@@ -208,7 +208,7 @@ impl KnownFailure {
         })
     }
 
-    fn refusal(&self, cause: &Cause) -> Option<Refusal> {
+    fn refusal(&self, cause: &StoredFinding) -> Option<Refusal> {
         if !self.pattern.matches_reason(&cause.reason) {
             return Some(Refusal::Text);
         }
@@ -225,7 +225,7 @@ impl KnownFailure {
         }
     }
 
-    fn matches(&self, cause: &Cause) -> bool {
+    fn matches(&self, cause: &StoredFinding) -> bool {
         self.names(cause) && self.refusal(cause).is_none()
     }
 
@@ -234,7 +234,7 @@ impl KnownFailure {
         &self,
         checks: &[&String],
         first_reasons: &[&str],
-        findings: &[&Cause],
+        findings: &[&StoredFinding],
     ) -> bool {
         let pattern = &self.pattern;
         if !pattern.shown_by.is_empty() || !checks.iter().all(|it| pattern.may_violate.contains(it))
@@ -416,7 +416,7 @@ impl Known {
     /// The entries with the signature of a finding in the named cell, and their indexes.
     pub fn naming(
         &self,
-        cause: &Cause,
+        cause: &StoredFinding,
         cell: &str,
     ) -> impl Iterator<Item = (usize, &KnownFailure)> {
         self.failure
@@ -428,13 +428,13 @@ impl Known {
     /// Those of them that do not accept it, and why.
     pub fn refusals(
         &self,
-        cause: &Cause,
+        cause: &StoredFinding,
         cell: &str,
     ) -> impl Iterator<Item = (&KnownFailure, Refusal)> {
         self.naming(cause, cell).filter_map(move |(_, it)| Some((it, it.refusal(cause)?)))
     }
 
-    pub fn identify(&self, cause: &Cause, cell: &str) -> Failure {
+    pub fn identify(&self, cause: &StoredFinding, cell: &str) -> Failure {
         let matching = self.naming(cause, cell).filter(|(_, it)| it.refusal(cause).is_none());
         Failure {
             signature: cause.signature.clone(),
@@ -444,7 +444,7 @@ impl Known {
 
     /// The key under which nights track a finding: its signature, whichever entry matches. Only a
     /// text that every entry rejects gets a separate key.
-    pub fn track(&self, cause: &Cause, cell: &str) -> Failure {
+    pub fn track(&self, cause: &StoredFinding, cell: &str) -> Failure {
         let has_text =
             self.naming(cause, cell).any(|(_, it)| it.pattern.matches_reason(&cause.reason));
         let entries = self.naming(cause, cell).filter(|_| has_text).map(|(entry, _)| entry);
@@ -481,14 +481,14 @@ impl Known {
     /// findings must match a single entry without a signature.
     pub fn accept<'a>(
         &self,
-        findings: &[&'a Cause],
+        findings: &[&'a StoredFinding],
         violated: &[String],
         reason: &str,
         cell: &str,
     ) -> Acceptance<'a> {
-        let part = |&cause: &&'a Cause| {
+        let part = |&cause: &&'a StoredFinding| {
             let accompanies = |known: &KnownFailure| {
-                let explains = |it: &&Cause| {
+                let explains = |it: &&StoredFinding| {
                     may_accompany(&it.signature, &cause.signature) && known.matches(it)
                 };
                 known.pattern.may_violate.iter().any(|check| cause.signature.is_of(check))

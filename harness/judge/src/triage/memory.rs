@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::finding::Cause;
+use super::finding::StoredFinding;
 use super::origin::Origin;
 use super::statistics::Rate;
 use crate::signature::Signature;
@@ -47,7 +47,7 @@ impl Soak {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Track {
     /// Each soak matches it against its own entries, which may have changed.
-    pub finding: Cause,
+    pub finding: StoredFinding,
     pub seen: Sighting,
     /// The soaks that had it. After each of them, a series of passes had a new chance to end it.
     pub looks: u32,

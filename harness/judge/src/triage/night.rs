@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::finding::{Cause, Failure};
+use super::finding::{Failure, StoredFinding};
 use super::known::{Known, KnownFailure, Refusal};
 use super::memory::Memory;
 use super::origin::Origin;
@@ -65,7 +65,7 @@ pub struct Run {
 /// The first finding of a failure.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Example {
-    pub finding: Cause,
+    pub finding: StoredFinding,
     pub run: Run,
 }
 
@@ -91,7 +91,11 @@ impl Night {
     /// The lowest number of a retry or an experiment. No plan reaches it.
     pub const FIRST_EXTRA: u64 = 1 << 40;
 
-    pub fn add<'a>(&mut self, run: Run, findings: impl IntoIterator<Item = (Failure, &'a Cause)>) {
+    pub fn add<'a>(
+        &mut self,
+        run: Run,
+        findings: impl IntoIterator<Item = (Failure, &'a StoredFinding)>,
+    ) {
         // A random run represents a failure best, because its cell has a rate for it.
         let rank = |it: &Run| (it.kind.source, it.number);
         for (failure, finding) in findings {

@@ -33,7 +33,7 @@ impl Symptom {
 
 /// One finding.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Instance {
+pub struct ComparedFinding {
     pub symptom: Symptom,
     /// The requests of the writes that it cites. They identify it in every script of its run.
     pub writes: BTreeSet<String>,
@@ -53,7 +53,7 @@ pub struct Onset {
     pub operations: usize,
 }
 
-impl Instance {
+impl ComparedFinding {
     /// Whether another run of its script can be seen to have this very finding.
     pub fn is_recognisable(&self, is_scripted: bool) -> bool {
         let signature = &self.symptom.signature;
@@ -61,20 +61,20 @@ impl Instance {
     }
 
     /// Whether the other is the same finding, perhaps under another schedule.
-    fn recurs_as(&self, other: &Instance) -> bool {
+    fn recurs_as(&self, other: &ComparedFinding) -> bool {
         (&self.symptom.key, &self.writes) == (&other.symptom.key, &other.writes)
             && self.symptom.is_kind_of(&other.symptom)
     }
 
     /// Whether the other recurs without further kinds of fault, and not much later.
-    fn recurs_as_early(&self, other: &Instance) -> bool {
+    fn recurs_as_early(&self, other: &ComparedFinding) -> bool {
         let Some((own, its)) = self.onset.as_ref().zip(other.onset.as_ref()) else { return false };
         self.recurs_as(other)
             && its.faults.is_subset(&own.faults)
             && its.operations <= 2 * own.operations
     }
 
-    fn equals(&self, other: &Instance) -> bool {
+    fn equals(&self, other: &ComparedFinding) -> bool {
         self.context == other.context && self.recurs_as(other)
     }
 }
@@ -82,7 +82,7 @@ impl Instance {
 /// The run of one build.
 #[derive(Clone, Debug, Default)]
 pub struct Side {
-    pub findings: Vec<Instance>,
+    pub findings: Vec<ComparedFinding>,
     /// The checks that are valid, or that list all their kinds of violation.
     pub decided: BTreeSet<String>,
     /// The number of successful operations.
@@ -104,7 +104,7 @@ impl Side {
             .sum()
     }
 
-    pub fn has(&self, finding: &Instance) -> bool {
+    pub fn has(&self, finding: &ComparedFinding) -> bool {
         self.findings.iter().any(|it| finding.recurs_as(it))
     }
 
@@ -200,7 +200,7 @@ pub struct Pair {
 
 impl Pair {
     /// The candidate's findings that have no equal on the base. Each of the base's excuses only one.
-    fn unmatched(&self) -> impl Iterator<Item = &Instance> {
+    fn unmatched(&self) -> impl Iterator<Item = &ComparedFinding> {
         let mut free = Vec::from_iter(&self.base.findings);
         self.candidate.findings.iter().filter(move |own| {
             let equal = free.iter().position(|it| own.equals(it));
@@ -219,7 +219,7 @@ impl Pair {
 
     /// The first finding with this symptom that the base lacks. If the base lacks its signature
     /// altogether, one on another key will do: a generated workload draws other keys in each run.
-    pub fn suspect(&self, symptom: &Symptom) -> Option<&Instance> {
+    pub fn suspect(&self, symptom: &Symptom) -> Option<&ComparedFinding> {
         let is_absent = self.base.count(symptom) == 0;
         let elsewhere =
             || self.unmatched().find(|it| is_absent && it.symptom.signature == symptom.signature);
@@ -239,7 +239,7 @@ impl Pair {
 
     /// Judges the step from `smallest` to `next`, in shrinking this pair's `finding`. It may widen the
     /// gap but never narrow it, or the scenario could slide into an open bug with the same signature.
-    pub fn step(&self, finding: &Instance, smallest: &Pair, next: &Pair) -> Step {
+    pub fn step(&self, finding: &ComparedFinding, smallest: &Pair, next: &Pair) -> Step {
         let gap = next.gap(&finding.symptom);
         let is_as_wide = gap >= smallest.gap(&finding.symptom).max(Some(Gap::Different));
 
@@ -288,10 +288,10 @@ mod tests {
         let instance = |text: &&str| {
             let [signature, key, context] = Vec::from_iter(text.split('/'))[..] else { panic!() };
             let key = Some(key.to_owned()).filter(|it| !it.is_empty());
-            Instance {
+            ComparedFinding {
                 symptom: Symptom { signature: signature.into(), key },
                 context: blake3::hash(context.as_bytes()).into(),
-                ..Instance::default()
+                ..ComparedFinding::default()
             }
         };
         Side {

@@ -12,7 +12,7 @@ use workloads::random::{Draw, Stream};
 
 use super::comparison::{Objection, Status};
 use super::experiment::removal;
-use super::finding::Cause;
+use super::finding::StoredFinding;
 use super::known::{Known, KnownFailure};
 use super::memory::Memory;
 use super::night::{Night, Source};
@@ -122,7 +122,7 @@ struct Team {
 /// A bug's index, and its finding.
 struct Hit {
     bug: usize,
-    finding: Cause,
+    finding: StoredFinding,
 }
 
 impl Team {
@@ -139,10 +139,10 @@ impl Team {
             hit.retain(|it| *it == crash || draw.chance(0.3));
         }
 
-        let finding = |bug: &Bug| Cause {
+        let finding = |bug: &Bug| StoredFinding {
             signature: bug.signature.clone(),
             steps: steps.clone(),
-            ..Cause::default()
+            ..StoredFinding::default()
         };
         hit.into_iter().map(|bug| Hit { bug, finding: finding(&bugs[bug]) }).collect()
     }

@@ -9,7 +9,7 @@ use judge::COMMANDS;
 use judge::causes::{every_cause, examined};
 use judge::finding::Finding;
 use judge::signature::Signature;
-use judge::triage::pair::{Instance, Onset, Pair, Side, Symptom};
+use judge::triage::pair::{ComparedFinding, Onset, Pair, Side, Symptom};
 use results::evidence::Examined;
 use results::{Check, CheckVerdict, RunDir, RunVerdict, Settings};
 
@@ -160,7 +160,7 @@ fn symptom(finding: &Finding, Circumstances { keys, .. }: &Circumstances) -> Sym
 }
 
 fn side(run: &RunDir, verdict: &RunVerdict, history: &History) -> Side {
-    let instance = |Located { finding, around }| Instance {
+    let instance = |Located { finding, around }| ComparedFinding {
         symptom: symptom(&finding, &around),
         context: context(&finding, &examined(verdict, &finding), &around, history),
         repeats: finding.repeats.as_ref().map_or(0, |it| it.count as usize),

@@ -1,4 +1,4 @@
-//! Describes the conclusion of an inquiry, for terminals, Markdown and JUnit.
+//! Describes the conclusion of an attribution, for terminals, Markdown and JUnit.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -8,7 +8,7 @@ use cluster::words::markdown::{block, code, escaped};
 use cluster::words::shown;
 use judge::triage::attribution::{Rates, Standing};
 
-use super::inquiry::Conclusion;
+use super::attribute::Conclusion;
 use crate::issue;
 
 pub struct Report<'a> {

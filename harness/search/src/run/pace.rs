@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use cluster::nemesis::FaultKind;
-use cluster::nemesis::schedule::finale::REREAD_KIND;
+use cluster::nemesis::schedule::final_faults::REREAD_KIND;
 use cluster::nemesis::schedule::heuristics::{Heuristic, Heuristics};
 use cluster::system::{Backend, System};
 use results::scenario::Mode;

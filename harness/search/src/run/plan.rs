@@ -4,7 +4,7 @@ use cluster::manifest::Quorum;
 use cluster::nemesis::kinds::stall;
 use cluster::nemesis::kinds::upgrade;
 use cluster::nemesis::schedule::Pace;
-use cluster::nemesis::schedule::finale;
+use cluster::nemesis::schedule::final_faults;
 use cluster::nemesis::schedule::heuristics::Heuristic;
 use cluster::net::AddedLatency;
 use engine::coordinator::{
@@ -80,7 +80,7 @@ impl Prepared {
             moments: self.moments(),
             heuristics,
             names_stalls: self.is_named(stall::KIND),
-            is_focused: can.virtual_time && heuristics.has(Heuristic::Focus),
+            is_focused: can.virtual_time && heuristics.has(Heuristic::Swarm),
             // A rolling crash needs peers to catch up from, and more time than a short run has.
             has_rolling_crashes: members.len() - system.spared(nodes) > 2
                 && can.draws_rolling_crashes
@@ -143,7 +143,7 @@ impl Prepared {
             backoff: maelstrom::backoff(scenario, self.backend()),
             lull_period: has_lulls.then(|| pace.interval.saturating_add(pace.duration)),
             trickle: trickles.then_some(pace.length),
-            writing_time: rereads.then(|| finale::writing_time(pace.length, heuristics)),
+            writing_time: rereads.then(|| final_faults::writing_time(pace.length, heuristics)),
             follows_writes: heuristics.has(Heuristic::Recover) && nodes.len() > 1,
             backs_off: heuristics.has(Heuristic::BackOff),
             has_local_reads: self.client_offers("local-read"),

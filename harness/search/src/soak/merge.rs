@@ -183,7 +183,7 @@ fn add_up(
     mut tally: Tally,
 ) -> Result<Tally, String> {
     let (mut reruns, mut duplicates) = (BTreeMap::new(), BTreeMap::new());
-    let (mut shrink_result, mut inquiries) = (Vec::new(), Vec::new());
+    let (mut shrink_result, mut attributions) = (Vec::new(), Vec::new());
     for folder in folders {
         read(&log(folder), |line| match line {
             Line::Run(mut record) => {
@@ -213,7 +213,7 @@ fn add_up(
             }
             Line::Inquiry(mut inquiry) => {
                 inquiry.conclusion.scenario = inquiry.conclusion.scenario.map(|it| folder.join(it));
-                inquiries.push(inquiry);
+                attributions.push(inquiry);
             }
             Line::Exercised(exercised) => tally.add_exercised(exercised),
             Line::Memory(memory) => tally.add_earlier(memory),
@@ -231,7 +231,7 @@ fn add_up(
         tally.add_rerun(record, &plan.cells[record.cell].name);
     }
     shrink_result.into_iter().for_each(|shrink_result| tally.add_shrink_result(shrink_result));
-    inquiries.into_iter().for_each(|it| tally.add_inquiry(it));
+    attributions.into_iter().for_each(|it| tally.add_attribution(it));
     Ok(tally)
 }
 

@@ -12,7 +12,7 @@
 //! and on `earlier` soaks. `retries` look for their failures again, and `experiments` test what the
 //! accepted ones need.
 //!
-//! With `--base`, `inquiries` settle the `suspicions`, and [`change`] reports them.
+//! With `--base`, `attributions` settle the `suspicions`, and [`change`] reports them.
 
 mod cell;
 pub mod criteria;

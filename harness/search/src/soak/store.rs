@@ -28,7 +28,7 @@ use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
 use judge::signature::Signature;
-use judge::triage::finding::Cause;
+use judge::triage::finding::StoredFinding;
 use judge::triage::known::Day;
 use judge::triage::memory::Memory;
 use judge::unchecked_in;
@@ -43,7 +43,7 @@ use super::reports::summary::{State, Summary};
 use super::reports::{Reported, io, located, write_reports, write_scenarios};
 use super::schedule::features::Features;
 use super::store::folders::{KnownStatus, folder_of};
-use super::store::log::{Inquiry, Line, Record, RunLog, ShrinkResult, read};
+use super::store::log::{AttributionRecord, Line, Record, RunLog, ShrinkResult, read};
 use super::tally::Tally;
 use super::tally::groups::{Group, GroupKey, KeptRun};
 use super::tally::pattern;
@@ -257,7 +257,7 @@ impl Store {
             Line::Checks { cell, checks } => tally.add_checks(cell, checks),
             Line::Unchecked { cell, properties } => _ = tally.add_unchecked(cell, properties),
             Line::ShrinkResult(shrink_result) => tally.add_shrink_result(shrink_result),
-            Line::Inquiry(inquiry) => tally.add_inquiry(inquiry),
+            Line::Inquiry(inquiry) => tally.add_attribution(inquiry),
             Line::Exercised(exercised) => tally.add_exercised(exercised),
             Line::Memory(memory) => tally.add_earlier(memory),
             Line::Earlier { failures } => {
@@ -424,7 +424,7 @@ impl Store {
 
     /// Whether a run shows a new failure with another message, and half of the quota is still free.
     fn differs(&self, record: &Record, run: &RunDir) -> bool {
-        let differs = |cause: &Cause| {
+        let differs = |cause: &StoredFinding| {
             let key = GroupKey::rejected(&cause.signature);
             let seen = self.tally.groups.get(&key).map(|it| &it.patterns);
             seen.is_some_and(|it| {
@@ -433,7 +433,7 @@ impl Store {
         };
 
         let kinds = self.kinds_of(record);
-        let is_new = |it: &&Cause| {
+        let is_new = |it: &&StoredFinding| {
             kinds
                 .contains(&Kind { status: KnownStatus::New, signature: Some(it.signature.clone()) })
         };
@@ -561,13 +561,13 @@ impl Store {
         Ok(())
     }
 
-    /// Logs the result of an inquiry.
+    /// Logs the result of an attribution.
     ///
     /// # Errors
     /// The log cannot be written.
-    pub fn add_inquiry(&mut self, inquiry: Inquiry) -> Result<(), Error> {
+    pub fn add_attribution(&mut self, inquiry: AttributionRecord) -> Result<(), Error> {
         self.log.add(&Line::Inquiry(inquiry.clone()))?;
-        self.tally.add_inquiry(inquiry);
+        self.tally.add_attribution(inquiry);
         Ok(())
     }
 

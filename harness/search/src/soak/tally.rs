@@ -15,7 +15,7 @@ use std::sync::Arc;
 use cluster::nemesis;
 use judge::signature::Signature;
 use judge::triage::comparison::Objection;
-use judge::triage::finding::{Cause, Failure};
+use judge::triage::finding::{Failure, StoredFinding};
 use judge::triage::known::{Acceptance, Day, Known, Part};
 use judge::triage::memory::Memory;
 use judge::triage::night::{CellSetting, Night, Run, RunKind, Source};
@@ -29,10 +29,12 @@ use results::code_coverage::CodeCoverage;
 use results::coverage::Coverage;
 
 use super::plan::Plan;
-use super::schedule::effort::Effort;
 use super::schedule::observe::Thresholds;
 use super::schedule::refusals::Refusals;
-use super::store::log::{Experiment, FaultTally, Faults, Inquiry, Record, ShrinkResult, Work};
+use super::schedule::work_limit::WorkLimit;
+use super::store::log::{
+    AttributionRecord, Experiment, FaultTally, Faults, Record, ShrinkResult, Work,
+};
 use super::tally::contrast::Contrast;
 use super::tally::groups::{
     Accepted, FirstRun, Group, GroupKey, KeptRun, PATTERNS_MAX, RunSet, Undecided, add_to,
@@ -76,7 +78,7 @@ pub struct CellTally {
     /// The runs that no search steered.
     pub unsteered: Counts,
     /// The work of the runs without episodes, and of those with them.
-    pub effort: [Effort; 2],
+    pub work_limit: [WorkLimit; 2],
     /// By frequent failure and by fault: the runs that omitted it.
     pub omitted: BTreeMap<Omission, u64>,
     pub refusals: Refusals,
@@ -268,7 +270,7 @@ impl Tally {
             cell.add_faults(record);
             cell.refusals.add(record);
             if let Some(Work { syscalls, has_episodes }) = record.work {
-                cell.effort[usize::from(has_episodes)].add(syscalls);
+                cell.work_limit[usize::from(has_episodes)].add(syscalls);
             }
             for (signature, fault) in record.omitted.clone() {
                 *cell.omitted.entry(Omission { signature, fault }).or_default() += 1;
@@ -545,7 +547,7 @@ impl Tally {
 
             if let Part {
                 entry: Some(entry),
-                cause: Some(Cause { signature, text: Some(text), .. }),
+                cause: Some(StoredFinding { signature, text: Some(text), .. }),
             } = part
             {
                 self.accepted
@@ -640,7 +642,10 @@ impl Tally {
         }
     }
 
-    pub fn add_inquiry(&mut self, Inquiry { run, cpu_ms, conclusion }: Inquiry) {
+    pub fn add_attribution(
+        &mut self,
+        AttributionRecord { run, cpu_ms, conclusion }: AttributionRecord,
+    ) {
         self.add_cpu_time(Some(cpu_ms));
         if let Some(suspicions) = &mut self.suspicions {
             suspicions.conclude(run, conclusion);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use judge::testing::known;
-use judge::triage::finding::Cause;
+use judge::triage::finding::StoredFinding;
 use results::{Overall, Settings};
 
 use super::cell::Cell;
@@ -61,12 +61,12 @@ pub fn record(run: u64, verdict: Overall, violated: &[&str]) -> Record {
 
 /// A run that failed with these signatures.
 pub fn failed(run: u64, signatures: &[&str]) -> Record {
-    let cause = |text: &&str| Cause {
+    let cause = |text: &&str| StoredFinding {
         signature: (*text).into(),
         reason: format!("why {text}"),
-        ..Cause::default()
+        ..StoredFinding::default()
     };
-    let causes: Vec<Cause> = signatures.iter().map(cause).collect();
+    let causes: Vec<StoredFinding> = signatures.iter().map(cause).collect();
     let checks = BTreeSet::from_iter(causes.iter().map(|cause| cause.signature.check()));
     let record = record(run, Overall::Violation, &Vec::from_iter(checks));
     Record { causes, ..record }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use judge::triage::attribution::Attribution;
 use judge::triage::pair::Symptom;
 use results::{Settings, exit_code};
+use search::change::attribute::{Attributor, Conclusion, Visit};
 use search::change::base::Base;
-use search::change::inquiry::{Conclusion, Inquiry, Visit};
 use search::change::pairs::{Builds, Compared};
 use search::change::report::Report;
 use search::launcher::Launcher;
@@ -57,7 +57,7 @@ pub fn settle(job: &Job<'_>, base: &str) -> anyhow::Result<Conclusion> {
         let mut progress = None;
         loop {
             let budget = job.budget().saturating_sub(job.began.elapsed());
-            let inquiry = Inquiry {
+            let attributor = Attributor {
                 builds,
                 symptom,
                 ordinal,
@@ -68,7 +68,7 @@ pub fn settle(job: &Job<'_>, base: &str) -> anyhow::Result<Conclusion> {
                 workers: job.workers(),
                 out: job.out,
             };
-            Visit { conclusion, progress } = inquiry.visit(compared, progress)?;
+            Visit { conclusion, progress } = attributor.visit(compared, progress)?;
             if progress.is_none() || job.is_over(Duration::ZERO) {
                 break;
             }

@@ -16,7 +16,7 @@ macro_rules! heuristics {
 
 // Changing these defaults changes the schedule of every seed.
 heuristics! {
-    Focus "focus" true,
+    Swarm "focus" true,
     Moments "moments" true,
     Consequences "consequences" true,
     Joins "joins" true,

@@ -74,25 +74,25 @@ impl Membership {
             }
         }
 
-        let mut circles = Circles::default();
+        let mut components = Components::default();
         for Member { named, has_voters } in self.members.values() {
-            circles.add(named.iter().collect(), *has_voters);
+            components.add(named.iter().collect(), *has_voters);
         }
-        let firsts = Vec::from_iter(circles.0.iter().filter_map(|it| it.first().copied()));
+        let firsts = Vec::from_iter(components.0.iter().filter_map(|it| it.first().copied()));
         if let [one, other, ..] = firsts[..] {
             return Some(unconnected(one, other));
         }
 
         // etcd's raft and raft-rs log the voters of even a cluster of one. If no line names any, the
         // user has selected the lines, and so asserts that they belong together.
-        if circles.0.is_empty() && self.library != Library::HashicorpRaft {
+        if components.0.is_empty() && self.library != Library::HashicorpRaft {
             return None;
         }
 
         // Lines may be missing, so a stranger is harmless until it would be accused.
         let is_stranger = |writer: &&NodeId| {
             let mut named = self.members[*writer].named.iter();
-            !named.any(|id| circles.0.iter().any(|circle| circle.contains(id)))
+            !named.any(|id| components.0.iter().any(|component| component.contains(id)))
         };
         for winners in self.winners.values() {
             if let Some(stranger) = winners.iter().find(is_stranger)
@@ -111,10 +111,10 @@ fn unconnected(one: &NodeId, other: &NodeId) -> String {
 
 /// The sets of nodes that name each other.
 #[derive(Default)]
-pub struct Circles<'a>(pub Vec<BTreeSet<&'a NodeId>>);
+pub struct Components<'a>(pub Vec<BTreeSet<&'a NodeId>>);
 
-impl<'a> Circles<'a> {
-    /// Adds a node with those that it names. By itself, it is a circle only if its voters are known.
+impl<'a> Components<'a> {
+    /// Adds a node with those that it names. By itself, it is a component only if its voters are known.
     pub fn add(&mut self, mut named: BTreeSet<&'a NodeId>, has_voters: bool) {
         let joined = Vec::from_iter(self.0.extract_if(.., |it| !it.is_disjoint(&named)));
         named.extend(joined.into_iter().flatten());

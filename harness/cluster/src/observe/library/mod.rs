@@ -8,7 +8,7 @@ mod replica;
 use protocol::NodeId;
 
 pub use formats::{is_unreadable, recognise};
-pub use membership::{Circles, Membership};
+pub use membership::{Components, Membership};
 pub use reader::Reader;
 pub use replica::{Replica, Step};
 

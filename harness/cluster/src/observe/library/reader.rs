@@ -40,8 +40,8 @@ impl Reader {
             (forced, _) => forced,
         };
 
-        let is_hearsay = matches!(&line.says, Says::Follows(leader) if self.replier.take().as_ref() == Some(leader));
-        (self.forced == Forced::No && !is_hearsay).then_some(line)
+        let is_mistaken = matches!(&line.says, Says::Follows(leader) if self.replier.take().as_ref() == Some(leader));
+        (self.forced == Forced::No && !is_mistaken).then_some(line)
     }
 
     fn note(&mut self, text: &str) {

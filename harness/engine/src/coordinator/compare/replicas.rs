@@ -20,7 +20,7 @@ use serde_json::{Value as Json, json};
 
 use crate::coordinator::event::{Action, ClientIndex, Nanos, nanos};
 use crate::coordinator::plan::ClientPlan;
-use crate::coordinator::progress::silence::Patience;
+use crate::coordinator::progress::failure_detector::WaitLimit;
 pub(crate) use reader::{LOCAL_READ, Reader};
 pub use versioned::Versioned;
 
@@ -72,7 +72,7 @@ pub struct Replicas {
     /// The first such refusal since all nodes last answered.
     unavailable_since: Option<Nanos>,
     unserved: Vec<Unserved>,
-    pub patience: Option<Patience>,
+    pub wait_limit: Option<WaitLimit>,
     /// Whether the other nodes are still compared after one has failed. An old run stops there.
     pub goes_on_without_node: bool,
     /// Without one, no replica is expected to return or to converge.
@@ -108,7 +108,7 @@ impl Replicas {
             recovery_end: None,
             unavailable_since: None,
             unserved: Vec::new(),
-            patience: None,
+            wait_limit: None,
             goes_on_without_node: false,
             has_quorum: true,
             began: 0,
@@ -217,7 +217,7 @@ impl Replicas {
             });
         let node = &self.nodes[self.answers.len()];
         let is_awaited = self
-            .patience
+            .wait_limit
             .as_ref()
             .is_some_and(|it| it.awaited.contains(node) && (now - self.began) / 2 < it.longest);
         if is_awaited {
@@ -267,7 +267,7 @@ impl Replicas {
         let values = answers.filter_map(|(node, value)| Some((node.clone(), value?))).collect();
         let agree = agree(&values);
         let is_catching_up = self.is_catching_up(now, &values);
-        let longest = self.patience.as_ref().map_or(0, |it| it.longest);
+        let longest = self.wait_limit.as_ref().map_or(0, |it| it.longest);
         if !agree && (now < self.until || is_catching_up && now - self.began < longest) {
             (self.due, self.previous) = (now.saturating_add(nanos(RETRY_PAUSE)), values);
             return;
@@ -290,7 +290,7 @@ impl Replicas {
     fn is_catching_up(&mut self, now: Nanos, values: &BTreeMap<NodeId, Json>) -> bool {
         let previous = std::mem::take(&mut self.previous);
         let changed = previous.iter().filter(|(node, it)| values.get(*node) != Some(*it)).count();
-        if self.patience.is_some() && (1..previous.len()).contains(&changed) {
+        if self.wait_limit.is_some() && (1..previous.len()).contains(&changed) {
             self.progressed_at = Some(now);
         }
         self.progressed_at.is_some_and(|at| now - at < nanos(CONVERGENCE_TIMEOUT))
@@ -345,7 +345,7 @@ mod tests {
         let mut replicas = Replicas::new(&plan, Duration::ZERO).unwrap();
         keys.iter().for_each(|key| replicas.used(&json!(key)));
         (replicas.recovery_end, replicas.goes_on_without_node) = (Some(RECOVERY_END), true);
-        replicas.patience = Some(Patience { longest: RECOVERY_END, ..Patience::default() });
+        replicas.wait_limit = Some(WaitLimit { longest: RECOVERY_END, ..WaitLimit::default() });
         replicas.begin(0, vec![json!("a")]);
         loop {
             if let Some(result) = replicas.result() {

@@ -29,7 +29,7 @@ use crate::coordinator::event::{Action, Complete, Nanos, nanos};
 use crate::coordinator::limits;
 use crate::coordinator::nodes::{Node, Nodes, Process};
 use crate::coordinator::plan::{Plan, RoundsPlan};
-use crate::coordinator::progress::silence::Patience;
+use crate::coordinator::progress::failure_detector::WaitLimit;
 use crate::coordinator::workload::clients::Clients;
 use burst::Burst;
 use locality::Locality;
@@ -64,7 +64,7 @@ pub struct Context<'a> {
     pub is_healed: bool,
     pub epoch: Epoch,
     /// Present in the last comparison of a cluster that has recovered.
-    pub patience: Option<Patience>,
+    pub wait_limit: Option<WaitLimit>,
     /// In the last comparison: whether crashes have made a last fence impossible.
     pub is_quorum_lost: bool,
     pub nodes: &'a mut Nodes,
@@ -461,20 +461,20 @@ impl Rounds {
 
     fn conclude(&mut self, context: &mut Context<'_>) {
         let limit = self.plan.recovery_limit.max(CONVERGENCE_TIMEOUT);
-        let (unread, patience) =
-            (self.unread(context.nodes), context.patience.clone().unwrap_or_default());
-        let has_time = (context.now - self.goal_since) / 2 < patience.longest;
+        let (unread, wait_limit) =
+            (self.unread(context.nodes), context.wait_limit.clone().unwrap_or_default());
+        let has_time = (context.now - self.goal_since) / 2 < wait_limit.longest;
         let is_awaited = has_time
             && self.states.fence.is_some()
-            && unread.iter().any(|it| patience.awaited.contains(it));
-        self.scanner.silent = if is_awaited { patience.awaited } else { Vec::new() };
+            && unread.iter().any(|it| wait_limit.awaited.contains(it));
+        self.scanner.silent = if is_awaited { wait_limit.awaited } else { Vec::new() };
 
         // A fence rises only once in each burst, so a node may catch up for long without a sign.
         let may_catch_up = unread.iter().any(|node| {
             let is_behind = matches!(self.states.readings.get(node), Some(Reading::Behind(_)));
-            is_behind && patience.is_cheap || self.has_progressed(node, self.goal_since)
+            is_behind && wait_limit.is_cheap || self.has_progressed(node, self.goal_since)
         });
-        let wait = nanos(limit).max(if may_catch_up { patience.longest } else { 0 });
+        let wait = nanos(limit).max(if may_catch_up { wait_limit.longest } else { 0 });
 
         self.timers.deadline = match self.states.fence {
             _ if self.is_suspicious() => {
@@ -495,7 +495,7 @@ impl Rounds {
         } else if context.now >= self.timers.deadline && !is_awaited {
             let recently = context.now.saturating_sub(wait / 2);
             let is_slow =
-                |node: &NodeId| context.patience.is_some() && self.has_progressed(node, recently);
+                |node: &NodeId| context.wait_limit.is_some() && self.has_progressed(node, recently);
             let is_shown = self.states.samples().next().is_some() && !context.is_quorum_lost;
             let end = |node: NodeId| match self.states.readings.get(&node) {
                 Some(Reading::Behind(reply)) if is_shown && !is_slow(&node) => {

@@ -4,14 +4,14 @@ use cluster::nemesis::impact::NodeSet;
 use cluster::nemesis::kinds::stall;
 use results::fault_group::Group;
 
-use super::respite::disturbs;
+use super::recovery_wait::disturbs;
 use super::{ActiveFault, Faults};
 use crate::coordinator::event::{Nanos, nanos};
 use crate::coordinator::faults::pending_fault::PendingFault;
 use crate::coordinator::limits;
 use crate::coordinator::nodes::{Nodes, Process};
 use crate::coordinator::plan::Schedule;
-use crate::coordinator::progress::silence::Disturbance;
+use crate::coordinator::progress::failure_detector::Disturbance;
 
 impl ActiveFault {
     /// The nodes that may leave any request unanswered because of this fault.
@@ -61,7 +61,7 @@ impl Faults {
         self.silent.is_some() && self.is_drawn_restart(pending)
     }
 
-    /// Whether a due restart must wait until the roll call has reached every node.
+    /// Whether a due restart must wait until the health probe has reached every node.
     pub(super) fn awaits_roll_call(&mut self, pending: &PendingFault, now: Nanos) -> bool {
         if !self.is_drawn_restart(pending) || !pending.is_independent() {
             return false;

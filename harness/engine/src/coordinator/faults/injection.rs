@@ -78,7 +78,7 @@ impl Faults {
             self.operator.prefer(pending.id);
         }
         if pending.awaits_calm {
-            self.respite.acts(pending.id, now);
+            self.recovery_wait.acts(pending.id, now);
         }
 
         let has_links = !fault.links.is_empty();

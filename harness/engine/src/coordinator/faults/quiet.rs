@@ -41,7 +41,7 @@ impl Faults {
     /// Updates the outcomes of the workload.
     pub fn count(&mut self, totals: Totals) {
         self.starvation.count(totals);
-        self.respite.count(totals);
+        self.recovery_wait.count(totals);
     }
 
     /// The reason to skip a due fault.

@@ -3,19 +3,19 @@
 use std::time::Duration;
 
 use cluster::nemesis::schedule::confirmation;
-use cluster::nemesis::schedule::finale;
-use cluster::nemesis::schedule::focus::{Focus, focus};
+use cluster::nemesis::schedule::final_faults;
 use cluster::nemesis::schedule::follow_up::{self, FaultPool};
 use cluster::nemesis::schedule::heuristics::Heuristic;
 use cluster::nemesis::schedule::moments::Moment;
-use cluster::nemesis::schedule::relay::Relay;
+use cluster::nemesis::schedule::rolling_crashes::RollingCrashes;
+use cluster::nemesis::schedule::swarm::{Swarm, focus};
 use cluster::nemesis::schedule::{Due, Pace, follow, schedule};
 use cluster::nemesis::{FaultKind, HALT_KEYS};
 use protocol::NodeId;
 use results::scenario::Branch;
 use workloads::random::Stream;
 
-use super::respite::CALM_SHARE;
+use super::recovery_wait::CALM_SHARE;
 use super::slow_syncs;
 use crate::coordinator::event::{Nanos, nanos};
 use crate::coordinator::faults::pending_fault::PendingFault;
@@ -30,19 +30,19 @@ pub(super) struct Source {
     pub pool: FaultPool,
 }
 
-/// The faults of `nemesis::finale`, each with its time.
+/// The faults of `final_faults`, each with its time.
 pub(super) fn fixed(plan: &FaultPlan, seed: u64) -> Vec<(Nanos, PendingFault)> {
-    let all = finale::faults(seed, &plan.kinds, plan.pace, plan.heuristics).into_iter();
+    let all = final_faults::faults(seed, &plan.kinds, plan.pace, plan.heuristics).into_iter();
     all.map(|due| (nanos(due.at), PendingFault::drawn(due, &plan.kinds))).collect()
 }
 
 impl Source {
     pub fn new(plan: &FaultPlan, seed: u64) -> Source {
-        let length = finale::writing_time(plan.pace.length, plan.heuristics);
+        let length = final_faults::writing_time(plan.pace.length, plan.heuristics);
         let pace = Pace { length, ..plan.pace };
-        let Focus { kinds, moments: mut awaited } = match plan.is_focused {
+        let Swarm { kinds, moments: mut awaited } = match plan.is_focused {
             true => focus(seed, plan.kinds.clone(), &plan.moments, pace),
-            false => Focus { kinds: plan.kinds.clone(), moments: plan.moments.clone() },
+            false => Swarm { kinds: plan.kinds.clone(), moments: plan.moments.clone() },
         };
         awaited.retain(|_| plan.heuristics.has(Heuristic::Moments));
         Source { pool: FaultPool::new(&plan.kinds, &kinds), kinds, awaited, pace }
@@ -58,7 +58,7 @@ impl Source {
             Schedule::Confirmation(_) => Box::new(confirmation::draw(seed, kinds.len(), self.pace)),
             Schedule::Episodes(_) => Box::new(std::iter::empty()),
             Schedule::Random => {
-                let relay = Relay::new(seed, &kinds).filter(|_| plan.has_rolling_crashes);
+                let relay = RollingCrashes::new(seed, &kinds).filter(|_| plan.has_rolling_crashes);
                 let drawn = schedule(seed, kinds.len(), self.pace, &self.awaited).with_relay(relay);
                 Box::new(follow(drawn, seed, kinds.clone(), plan.moments.clone(), plan.heuristics))
             }

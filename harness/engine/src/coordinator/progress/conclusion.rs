@@ -8,33 +8,33 @@ use crate::coordinator::event::{Action, Nanos, Note};
 
 impl Coordinator {
     /// Asks a doubtful node for a local read. Returns a node for whose answer restarts must wait.
-    pub(crate) fn call_roll(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<NodeId> {
-        let silence = self.silence.as_ref().filter(|_| !self.is_stopping())?;
+    pub(crate) fn probe_nodes(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<NodeId> {
+        let detector = self.detector.as_ref().filter(|_| !self.is_stopping())?;
         let can_ask =
-            self.is_under_faults() && self.roll_call.as_ref().is_some_and(|it| it.can_ask());
-        let doubtful = silence.doubtful().filter(|_| can_ask);
+            self.is_under_faults() && self.health_probe.as_ref().is_some_and(|it| it.can_ask());
+        let doubtful = detector.doubtful().filter(|_| can_ask);
 
         // Before a restart, every node must show that it does not hang.
         let due_at = self.faults.restart_due_at;
-        let unheard = silence.unheard(due_at.unwrap_or(now));
+        let unheard = detector.unheard(due_at.unwrap_or(now));
         let unheard = unheard.filter(|_| can_ask && !self.quirks.unasked_restarts);
         self.faults.has_unheard_node = unheard.is_some();
 
-        if let Some(roll_call) = &mut self.roll_call {
-            roll_call.advance(now, doubtful, due_at.and(unheard), out);
+        if let Some(health_probe) = &mut self.health_probe {
+            health_probe.advance(now, doubtful, due_at.and(unheard), out);
         }
-        silence.suspect(now).or(doubtful).cloned()
+        detector.suspect(now).or(doubtful).cloned()
     }
 
     /// Sends the next repeat if it is due. Returns whether the run must wait for an answer.
     pub(crate) fn repeat_unanswered(&mut self, now: Nanos, out: &mut Vec<Action>) -> bool {
-        let Some(silence) = &mut self.silence else { return false };
+        let Some(detector) = &mut self.detector else { return false };
         while self.clients.pending() == 0
-            && let Some(repeat) = silence.repeat(now)
+            && let Some(repeat) = detector.repeat(now)
         {
             self.clients.repeat(now, &repeat, &mut self.workload, out);
         }
-        self.clients.pending() > 0 || silence.repeat_at().is_some()
+        self.clients.pending() > 0 || detector.repeat_at().is_some()
     }
 
     /// Ends the rounds, so that a repeated command cannot change their results.
@@ -55,19 +55,19 @@ impl Coordinator {
     }
 
     pub(crate) fn needs_stacks(&self) -> bool {
-        let Some(silence) = self.silence.as_ref().filter(|_| self.is_deterministic) else {
+        let Some(detector) = self.detector.as_ref().filter(|_| self.is_deterministic) else {
             return false;
         };
-        self.seems_stuck || silence.silences().iter().any(|it| it.overdue_ns.is_some())
+        self.seems_stuck || detector.silences().iter().any(|it| it.overdue_ns.is_some())
     }
 
     pub(crate) fn note_silences(&self, out: &mut Vec<Action>) {
-        let Some(silence) = &self.silence else { return };
+        let Some(detector) = &self.detector else { return };
         let (probes, late_probes) = (self.host_load.probes, self.host_load.late_probes);
         let silences = Silences {
-            all: silence.silences(),
-            timeouts: silence.timeouts.clone(),
-            refusing: silence.refusing(),
+            all: detector.silences(),
+            timeouts: detector.timeouts.clone(),
+            refusing: detector.refusing(),
             probes,
             late_probes,
         };

@@ -4,8 +4,8 @@
 
 pub(crate) mod answers;
 pub(crate) mod conclusion;
+pub(crate) mod failure_detector;
+pub(crate) mod health_probe;
 pub(crate) mod host_load;
 pub(crate) mod recovery;
-pub(crate) mod roll_call;
-pub(crate) mod silence;
 pub(crate) mod successes;

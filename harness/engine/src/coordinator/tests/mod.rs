@@ -6,11 +6,11 @@ use workloads::{Keys, Settings};
 
 mod auditor;
 mod extension;
+mod failure_detector;
 mod overlap;
 mod recovery;
 mod routing;
 mod scripted_links;
-mod silence;
 mod simulation;
 mod simulator;
 

@@ -50,7 +50,7 @@ impl<'a> Group<'a> {
             self.replay(node, &mut judged, &mut invariants, limits)?;
         }
 
-        self.add_hearsay(&mut judged, &mut invariants);
+        self.add_reported_leader(&mut judged, &mut invariants);
 
         let (findings, coverage) = invariants.judge();
         judged.findings = findings;
@@ -117,7 +117,7 @@ impl<'a> Group<'a> {
     }
 
     /// Adds what members have logged about others, to an incarnation after all real ones.
-    fn add_hearsay(&self, judged: &mut Judged<'a>, invariants: &mut Invariants) {
+    fn add_reported_leader(&self, judged: &mut Judged<'a>, invariants: &mut Invariants) {
         let (mut begun, mut ballots) = (BTreeSet::new(), BTreeMap::new());
         let mut push = |node: &'a NodeId, record: &'a Record, event: Json| {
             if begun.insert(node) {

@@ -21,7 +21,7 @@ impl Night {
     }
 
     /// Adds a run with the next seed, or with this one.
-    pub fn add_run(&mut self, source: Source, seed: Option<u64>, findings: &[Cause]) {
+    pub fn add_run(&mut self, source: Source, seed: Option<u64>, findings: &[StoredFinding]) {
         let findings = Vec::from_iter(findings.iter().map(|it| (self.known.identify(it, ""), it)));
         let failures = findings.iter().map(|(it, _)| it.clone()).collect();
         let observation = Observation { failures, ..Observation::default() };
@@ -196,7 +196,7 @@ fn a_signature_that_this_version_refines_is_neither_gone_nor_worse() {
     let before = Night::numbered(1, entries(&[ACCEPTED]), None).with(STALE, 100, 200);
     let mut night = before.next(&[ACCEPTED]);
     let examined = Some(results::evidence::Examined::Whole);
-    let found = [Cause { examined, ..finding(&format!("{STALE} (by a lease)"), "") }];
+    let found = [StoredFinding { examined, ..finding(&format!("{STALE} (by a lease)"), "") }];
     (0..200).for_each(|run| night.add_run(Source::Random, None, &found[..run % 2]));
 
     assert_eq!(night.statuses(), [Status::Recurring]);

@@ -3,7 +3,7 @@ use cluster::testing::steps;
 use super::*;
 use crate::testing::{entries, finding, known};
 
-fn accept<'a>(known: &Known, findings: &'a [Cause], cell: &str) -> Acceptance<'a> {
+fn accept<'a>(known: &Known, findings: &'a [StoredFinding], cell: &str) -> Acceptance<'a> {
     let violated = Vec::from_iter(findings.iter().map(|it| it.signature.check().to_owned()));
     known.accept(&Vec::from_iter(findings), &violated, &findings[0].reason, cell)
 }
@@ -149,7 +149,7 @@ fn every_finding_must_have_the_text_and_the_steps_of_an_entry() {
     ]);
     let (lost, full) =
         (finding("stream: lost", "kill-all, purge"), finding("log-alarms: error 28", ""));
-    let cut = |omitted, it: &Cause| Cause { omitted: Some(omitted), ..it.clone() };
+    let cut = |omitted, it: &StoredFinding| StoredFinding { omitted: Some(omitted), ..it.clone() };
     let slow = finding("log-alarms: slow", "");
 
     for (second, refusal) in [
@@ -159,7 +159,10 @@ fn every_finding_must_have_the_text_and_the_steps_of_an_entry() {
         (cut(Omitted::Repeats, &slow), None),
         (cut(Omitted::Repeats, &full), Some(Refusal::Unlisted)),
         (cut(Omitted::Repeats, &lost), Some(Refusal::Unlisted)),
-        (Cause { steps_of_repeats: lost.steps.clone(), ..cut(Omitted::Repeats, &lost) }, None),
+        (
+            StoredFinding { steps_of_repeats: lost.steps.clone(), ..cut(Omitted::Repeats, &lost) },
+            None,
+        ),
         (cut(Omitted::Findings, &slow), Some(Refusal::Unlisted)),
     ] {
         let run = [lost.clone(), full.clone(), second];

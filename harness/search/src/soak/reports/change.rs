@@ -11,8 +11,8 @@ use judge::signature::Signature;
 use judge::triage::attribution::{Attribution, Open, Score, Standing};
 use serde::Serialize;
 
+use crate::change::attribute::Conclusion;
 use crate::change::functions::Reach;
-use crate::change::inquiry::Conclusion;
 use crate::change::report::Report;
 use crate::junit::{Status, Suite};
 use crate::soak::criteria::{Criteria, Outcome};

@@ -10,14 +10,14 @@ use judge::UNEXPECTED_EXIT;
 use results::{Overall, Settings};
 use tokio::runtime::Handle;
 
+use super::attributions::AttributionJob;
 use super::downtime;
 use super::experiments;
 use super::features::Features;
-use super::inquiries::InquiryJob;
 use super::observe::{self, Place, Thresholds};
 use super::shrinker::Shrinker;
+use crate::change::attribute::Conclusion;
 use crate::change::base::Base;
-use crate::change::inquiry::Conclusion;
 use crate::change::pairs::{Builds, Compared};
 use crate::frontend::{Frontend, usage};
 use crate::guide::signals::Reached;
@@ -110,7 +110,7 @@ pub enum Job {
     /// A failure to shrink, the number of its run's signatures that were shrunk before, and whether
     /// its backend is deterministic.
     Shrink(FirstFailure, usize, bool),
-    Inquiry(Box<InquiryJob>),
+    Attribution(Box<AttributionJob>),
 }
 
 /// A run that has ended.
@@ -128,7 +128,7 @@ pub struct Ran {
 
 /// A visit to a suspicion that has ended.
 pub struct Visited {
-    pub job: InquiryJob,
+    pub job: AttributionJob,
     pub result: anyhow::Result<Conclusion>,
     pub took: Duration,
 }
@@ -136,7 +136,7 @@ pub struct Visited {
 pub enum Output {
     Run(Box<Ran>),
     Shrink(Option<Box<ShrinkResult>>),
-    Inquiry(Box<Visited>),
+    Attribution(Box<Visited>),
 }
 
 impl Job {
@@ -156,13 +156,13 @@ impl Job {
                 );
                 Output::Shrink(result.map(Box::new))
             }
-            Job::Inquiry(mut job) => {
+            Job::Attribution(mut job) => {
                 let (cell, began) = (plan.cell_of(job.suspicion.run), Instant::now());
                 let result = setup.on_both(cell, &setup.prepared[cell], running, |builds| {
                     job.run(builds, folder, setup.budget(cell), setup.left())
                 });
                 let result = result.expect("a suspicion has a base");
-                Output::Inquiry(Box::new(Visited { job: *job, result, took: began.elapsed() }))
+                Output::Attribution(Box::new(Visited { job: *job, result, took: began.elapsed() }))
             }
         }
     }

@@ -2,13 +2,12 @@
 //!
 //! `strategy` has the loop. The other modules each supply one kind of run, or one limit on runs.
 
+pub(crate) mod attributions;
 pub(crate) mod damping;
 pub(crate) mod downtime;
-pub(crate) mod effort;
 pub(crate) mod experiments;
 pub(crate) mod features;
 pub mod guides;
-pub(crate) mod inquiries;
 pub(crate) mod jobs;
 pub mod observe;
 pub(crate) mod refusals;
@@ -16,3 +15,4 @@ pub(crate) mod retries;
 pub(crate) mod shrinker;
 pub(crate) mod stages;
 pub(crate) mod strategy;
+pub(crate) mod work_limit;

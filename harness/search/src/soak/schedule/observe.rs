@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster::manifest::Manifest;
 use cluster::nemesis::needs::Need;
-use judge::triage::finding::Cause;
+use judge::triage::finding::StoredFinding;
 use judge::{OK_UNDER_FAULTS, signature};
 use results::coverage::Coverage;
 use results::evidence::Evidence;
@@ -216,7 +216,12 @@ pub fn record_in(
                 let (signature, reason) = (check.name.as_str().into(), check.reason.clone());
                 let faults = record.faults.iter().flat_map(|it| it.keys());
                 let steps = faults.map(|it| Need::Fault(it)).collect();
-                record.causes.push(Cause { signature, reason, steps, ..Cause::default() });
+                record.causes.push(StoredFinding {
+                    signature,
+                    reason,
+                    steps,
+                    ..StoredFinding::default()
+                });
             }
 
             let (names, verdict) = match check.verdict {
@@ -235,7 +240,7 @@ pub fn record_in(
     record
 }
 
-fn add_findings(record: &mut Record, findings: Vec<Cause>) {
+fn add_findings(record: &mut Record, findings: Vec<StoredFinding>) {
     let mut bytes = 0;
     for finding in findings {
         let Some(first) = record.causes.iter_mut().find(|it| it.signature == finding.signature)

@@ -11,10 +11,10 @@ use judge::triage::attribution::Standing;
 use judge::triage::origin::Stage;
 use results::{Overall, RunDir, exit_code};
 
+use super::attributions::{self, AttributionQueue, Clock, Phase};
 use super::damping;
 use super::experiments::{self, Experiments, Planned};
 use super::guides::Guides;
-use super::inquiries::{self, Clock, Inquiries, Phase};
 use super::jobs::{Change, Job, Output, Ran, RunJob, Setup, Visited};
 use super::observe::{self, Place, Thresholds};
 use super::retries::Retries;
@@ -26,7 +26,7 @@ use crate::guide::{Origin, Proposal, Search, is_scripted};
 use crate::known_file::today;
 use crate::run::{FileStamps, RunResult, storage_problem};
 use crate::soak::reports::summary::{Problem, State, Summary};
-use crate::soak::store::log::{Inquiry, Omitted, Record};
+use crate::soak::store::log::{AttributionRecord, Omitted, Record};
 use crate::soak::store::{self, FirstFailure, Store};
 use crate::soak::tally::Tally;
 
@@ -78,7 +78,7 @@ struct Scheduler<'a, D> {
     reruns: BTreeSet<u64>,
     retries: Retries,
     experiments: Experiments,
-    inquiries: Inquiries,
+    attributions: AttributionQueue,
     phase: Phase,
     /// The retry or the experiment in progress. Its result decides on the next.
     extra: Option<u64>,
@@ -117,7 +117,7 @@ pub fn run(
     let mut scheduler = Scheduler {
         setup,
         failures: store.unshrunk_failures(today()).into(),
-        inquiries: Inquiries::resume(
+        attributions: AttributionQueue::resume(
             store.tally().suspicions.as_ref(),
             workers.unwrap_or(1),
             setup.deadline.is_some(),
@@ -188,16 +188,16 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
 
         let workers = self.workers.saturating_sub(usize::from(self.is_shrinking)).max(1);
         let free =
-            workers.checked_sub(self.running + self.inquiries.busy()).filter(|it| *it > 0)?;
+            workers.checked_sub(self.running + self.attributions.busy()).filter(|it| *it > 0)?;
         let has_runs = !self.missing.is_empty() || plan.next_from(self.next).is_some();
         let left = self.setup.left().zip(plan.length);
         if let Some(suspicions) = &self.store.tally().suspicions {
             let (runs, length) = (self.store.tally().counts.runs, plan.length.map(|it| it.0));
             let clock = Clock { runs, has_runs, length, left: self.setup.left() };
-            self.phase = self.inquiries.phase(suspicions, clock);
-            let inquiry = self.inquiries.next(suspicions, free, self.phase);
+            self.phase = self.attributions.phase(suspicions, clock);
+            let inquiry = self.attributions.next(suspicions, free, self.phase);
             if inquiry.is_some() || self.phase == Phase::Closing {
-                return inquiry.map(|it| Job::Inquiry(it.into()));
+                return inquiry.map(|it| Job::Attribution(it.into()));
             }
         }
 
@@ -247,15 +247,19 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
     fn observe(&mut self, output: Output) {
         self.check_builds();
         match output {
-            Output::Inquiry(visited) => {
+            Output::Attribution(visited) => {
                 let Visited { job, result, took } = *visited;
                 let (run, cpu_ms) = (job.suspicion.run, self.take_cpu_ms());
-                self.inquiries.end(job, result.as_ref().ok(), took);
+                self.attributions.end(job, result.as_ref().ok(), took);
 
                 // After a problem such as a full disk, its trials cannot be trusted.
                 let logged = result.and_then(|conclusion| match self.problem.is_some() {
                     true => Ok(()),
-                    false => Ok(self.store.add_inquiry(Inquiry { run, cpu_ms, conclusion })?),
+                    false => Ok(self.store.add_attribution(AttributionRecord {
+                        run,
+                        cpu_ms,
+                        conclusion,
+                    })?),
                 });
                 match logged {
                     Ok(()) => self.report(),
@@ -264,7 +268,7 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
             }
             Output::Run(mut ran) => {
                 self.running -= 1;
-                self.inquiries.of_runs += ran.took;
+                self.attributions.of_runs += ran.took;
                 self.extra.take_if(|it| *it == ran.record.run);
                 self.experiments.add_time(ran.record.experiment.as_ref(), ran.took);
                 if let Some(gauge) = self.gauge.take() {
@@ -342,9 +346,9 @@ impl<D> Scheduler<'_, D> {
     }
 
     fn syscalls_max(&self, cell: usize, origin: &Origin) -> Option<u64> {
-        let effort =
-            &self.store.tally().cells[cell].effort[usize::from(!origin.episodes.is_empty())];
-        effort.limit().filter(|_| {
+        let work_limit =
+            &self.store.tally().cells[cell].work_limit[usize::from(!origin.episodes.is_empty())];
+        work_limit.limit().filter(|_| {
             origin.stage != Some(Stage::Rounds)
                 && self.store.plan().cells[cell].scenario.wall_limit.is_none()
         })
@@ -387,7 +391,7 @@ impl<D> Scheduler<'_, D> {
         Some(self.start(place, origin.into(), Change::Repeats(folder), syscalls_max))
     }
 
-    /// Holds a failed run for inquiries or experiments, or else has its directory deleted.
+    /// Holds a failed run for attributions or experiments, or else has its directory deleted.
     fn dispose(&mut self, record: Record, run: &RunDir, compared: Option<Compared>) {
         let kept = record.kept.as_ref().map(|it| self.store.folder().join(it));
         if let Some((mut compared, suspicions)) =
@@ -397,7 +401,7 @@ impl<D> Scheduler<'_, D> {
                 Some(kept) => compared.run = kept,
                 None => compared.is_temporary = true,
             }
-            return self.inquiries.offer(record.run, compared, suspicions);
+            return self.attributions.offer(record.run, compared, suspicions);
         }
 
         let is_original_failure = !record.causes.is_empty() && record.experiment.is_none();
@@ -586,7 +590,7 @@ impl<D> Scheduler<'_, D> {
                     .try_for_each(|it| self.store.log_caveat(it))?;
                 let mut suspected = compared.iter().zip(&self.store.tally().suspicions);
                 suspected
-                    .try_for_each(|(it, all)| inquiries::save(self.store.folder(), run, it, all))
+                    .try_for_each(|(it, all)| attributions::save(self.store.folder(), run, it, all))
             });
             let run_dir = finished.as_ref().map(|it| &it.run_dir);
             match logged.and_then(|()| self.store.add_run(&mut record, checks, run_dir)) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use judge::signature::Signature;
-use judge::triage::finding::Cause;
+use judge::triage::finding::StoredFinding;
 use judge::triage::memory::{Baseline, Course, Memory, Sighting, Since, Soak, Track};
 use serde::Deserialize;
 
@@ -38,7 +38,8 @@ fn remember(memory: &mut Memory, signature: Signature, reason: &str, seen: Sight
     memory.first_seen.entry(signature.clone()).or_insert(seen.began_unix_ms);
     memory.failures.retain(|it| it.finding.signature != signature);
 
-    let finding = Cause { signature, reason: reason.to_owned(), ..Cause::default() };
+    let finding =
+        StoredFinding { signature, reason: reason.to_owned(), ..StoredFinding::default() };
     memory.failures.push(Track {
         finding,
         course: Course::default(),

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use cluster::nemesis::needs::Steps;
 use judge::signature::Signature;
-use judge::triage::finding::Cause;
+use judge::triage::finding::StoredFinding;
 use judge::triage::known::{Acceptance, Known};
 use judge::triage::memory::{Memory, Sighting};
 use judge::triage::night::Night;
@@ -19,7 +19,7 @@ use results::coverage::Coverage;
 use results::{Error, Overall};
 use serde::{Deserialize, Serialize};
 
-use crate::change::inquiry::Conclusion;
+use crate::change::attribute::Conclusion;
 use crate::guide::Origin;
 use crate::stored::serde_as_array;
 
@@ -47,8 +47,8 @@ pub enum Line {
     /// The result of shrinking the first failure of a group.
     #[serde(rename = "followed")]
     ShrinkResult(ShrinkResult),
-    /// The result of an inquiry into a finding that the base lacked.
-    Inquiry(Inquiry),
+    /// The result of an attribution into a finding that the base lacked.
+    Inquiry(AttributionRecord),
     /// A `sometimes` assertion or a log pattern. Logged when first seen, and when first exercised.
     #[serde(rename = "coverage")]
     Exercised(Coverage),
@@ -122,10 +122,10 @@ pub struct Record {
     pub violated: Vec<String>,
     /// The distinct failures, most specific first; empty in older records.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub causes: Vec<Cause>,
+    pub causes: Vec<StoredFinding>,
     /// The other findings with those signatures, such as on other keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub further: Vec<Cause>,
+    pub further: Vec<StoredFinding>,
     /// If it was repeated on the base: the findings that the base lacked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub suspects: Option<Vec<Symptom>>,
@@ -181,7 +181,7 @@ pub struct Record {
 impl Record {
     pub const FIRST_RETRY: u64 = Night::FIRST_EXTRA;
 
-    pub fn findings(&self) -> impl Iterator<Item = &Cause> {
+    pub fn findings(&self) -> impl Iterator<Item = &StoredFinding> {
         self.causes.iter().chain(&self.further)
     }
 
@@ -217,7 +217,7 @@ pub struct Experiment {
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Inquiry {
+pub struct AttributionRecord {
     /// The run that raised the suspicion.
     pub run: u64,
     /// As in a [`Record`].

@@ -8,7 +8,7 @@ use judge::triage::attribution::{Attribution, Open, Score, Standing};
 use judge::triage::pair::{Pair, Symptom};
 use serde::{Deserialize, Serialize};
 
-use crate::change::inquiry::Conclusion;
+use crate::change::attribute::Conclusion;
 use crate::change::pairs::Compared;
 
 /// The most open suspicions of a signature that get a scenario file, and that reports list.

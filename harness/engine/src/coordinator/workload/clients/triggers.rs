@@ -8,7 +8,7 @@ use workloads::generator::{Drawn, Generators};
 use super::Clients;
 use crate::coordinator::event::{Action, ClientIndex, Nanos};
 use crate::coordinator::nodes::Nodes;
-use crate::coordinator::progress::silence::Repeat;
+use crate::coordinator::progress::failure_detector::Retry;
 use crate::coordinator::workload::client::TargetedOp;
 use crate::coordinator::workload::op_script::Script;
 use crate::coordinator::workload::op_source::NextOp;
@@ -48,7 +48,7 @@ impl Clients {
     pub fn repeat(
         &mut self,
         now: Nanos,
-        repeat: &Repeat,
+        repeat: &Retry,
         workload: &mut Generators,
         out: &mut Vec<Action>,
     ) {

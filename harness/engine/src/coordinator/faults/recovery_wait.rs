@@ -32,7 +32,7 @@ pub const CALM_SHARE: f64 = 0.9;
 /// The next fault waits at most this long for the effect of an action that has waited itself.
 const ACTION_TIME: Duration = Duration::from_secs(4);
 
-pub struct Respite {
+pub struct FaultDelay {
     /// Whether all independent faults wait in this seed.
     is_general: bool,
     /// The latest action that has waited, and when it was due.
@@ -44,11 +44,11 @@ pub struct Respite {
     healed_at: Option<Nanos>,
 }
 
-impl Respite {
-    pub fn new(seed: u64, heuristics: Heuristics) -> Respite {
+impl FaultDelay {
+    pub fn new(seed: u64, heuristics: Heuristics) -> FaultDelay {
         let draws = Stream::new(seed, "recover");
         let is_drawn = heuristics.has(Heuristic::PlainFaults) || draws.at(0).chance(SHARE);
-        Respite {
+        FaultDelay {
             is_general: heuristics.has(Heuristic::Recover) && is_drawn,
             action: None,
             draws,
@@ -96,17 +96,21 @@ impl Faults {
             && is_drawn
             && is_action(pending.kind)
             && !pending.is_independent()
-            && (self.active.iter().any(is_busy) || self.respite.owed > 0 || !nodes.are_serving())
-            && self.respite.draws.at(u64::from(pending.id.0) + 1).chance(CALM_SHARE)
+            && (self.active.iter().any(is_busy)
+                || self.recovery_wait.owed > 0
+                || !nodes.are_serving())
+            && self.recovery_wait.draws.at(u64::from(pending.id.0) + 1).chance(CALM_SHARE)
     }
 
     /// Whether a due fault must wait for the cluster to recover.
     pub(super) fn must_wait(&self, pending: &PendingFault, now: Nanos, nodes: &Nodes) -> bool {
-        let respite = &self.respite;
-        let is_acting = respite.action.is_some_and(|(id, since)| {
+        let recovery_wait = &self.recovery_wait;
+        let is_acting = recovery_wait.action.is_some_and(|(id, since)| {
             self.operator.is_pending(id) && now < since.saturating_add(nanos(ACTION_TIME))
         });
-        if !pending.is_independent() || !(respite.is_general || pending.awaits_calm || is_acting) {
+        if !pending.is_independent()
+            || !(recovery_wait.is_general || pending.awaits_calm || is_acting)
+        {
             return false;
         }
 
@@ -114,10 +118,10 @@ impl Faults {
         let is_recovering = |since: Nanos| {
             since < nanos(pace.interval / 2)
                 || since < nanos(PATIENCE + pace.duration)
-                    && (respite.owed > 0 || !nodes.are_serving())
+                    && (recovery_wait.owed > 0 || !nodes.are_serving())
         };
         is_acting
             || self.active.values().any(disturbs)
-            || respite.healed_at.is_some_and(|at| is_recovering(now.saturating_sub(at)))
+            || recovery_wait.healed_at.is_some_and(|at| is_recovering(now.saturating_sub(at)))
     }
 }

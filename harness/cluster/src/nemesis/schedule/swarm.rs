@@ -28,7 +28,7 @@ const WEIGHT_MIN: usize = 3;
 const MOMENTS: std::ops::Range<u64> = 1..7;
 
 /// The fault kinds and moments of a run.
-pub struct Focus {
+pub struct Swarm {
     /// A kind is repeated according to its weight.
     pub kinds: Vec<&'static FaultKind>,
     pub moments: Vec<&'static Moment>,
@@ -40,12 +40,12 @@ pub fn focus(
     kinds: Vec<&'static FaultKind>,
     moments: &[&'static Moment],
     pace: Pace,
-) -> Focus {
+) -> Swarm {
     let moments = moments.to_vec();
     let fault_count = pace.length.as_nanos() / pace.interval.as_nanos().max(1);
     let mut draw = Stream::new(seed, "nemesis-focus").at(0);
     if fault_count >= kinds.len() as u128 || draw.chance(UNFOCUSED_SHARE) {
-        return Focus { kinds, moments };
+        return Swarm { kinds, moments };
     }
 
     let (groups_kept, moments_kept) = (draw.range(GROUPS) as usize, draw.range(MOMENTS) as usize);
@@ -80,7 +80,7 @@ pub fn focus(
         let count = of_group.clone().count().max(WEIGHT_MIN);
         kept.extend(of_group.cycle().take(count));
     }
-    Focus { kinds: kept, moments: moments_chosen }
+    Swarm { kinds: kept, moments: moments_chosen }
 }
 
 #[cfg(test)]
@@ -97,7 +97,7 @@ mod tests {
         Pace { length: Duration::from_secs(length_s), interval, duration: interval }
     }
 
-    fn groups(focus: &Focus) -> BTreeSet<Group> {
+    fn groups(focus: &Swarm) -> BTreeSet<Group> {
         focus.kinds.iter().filter_map(|kind| kind.group).collect()
     }
 

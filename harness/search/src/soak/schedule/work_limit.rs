@@ -13,11 +13,11 @@ const SYSCALLS_MIN: u64 = 400_000;
 
 /// The runs by their syscalls, which are rounded up to three significant bits.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Effort {
+pub struct WorkLimit {
     runs: BTreeMap<u64, u64>,
 }
 
-impl Effort {
+impl WorkLimit {
     pub fn add(&mut self, syscalls: u64) {
         let step = 1 << syscalls.max(8).ilog2().saturating_sub(2);
         *self.runs.entry(syscalls.div_ceil(step).saturating_mul(step)).or_default() += 1;
@@ -43,10 +43,10 @@ mod tests {
     #[test]
     fn the_limit_tightens_with_the_sample_and_ignores_rare_storms() {
         let limit = |runs: &[(u64, usize)]| {
-            let mut effort = Effort::default();
+            let mut work_limit = WorkLimit::default();
             let all = runs.iter().flat_map(|it| std::iter::repeat_n(it.0 << 20, it.1));
-            all.for_each(|it| effort.add(it));
-            effort.limit().map(|it| it >> 20)
+            all.for_each(|it| work_limit.add(it));
+            work_limit.limit().map(|it| it >> 20)
         };
 
         assert_eq!([limit(&[]), limit(&[(1, 1)]), limit(&[(1, 5)])], [None, Some(40), Some(8)]);

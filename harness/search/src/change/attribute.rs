@@ -9,14 +9,14 @@ use std::time::{Duration, Instant};
 use cluster::secrets::seen;
 use cluster::words::truncate;
 use judge::triage::attribution::{Attribution, Focus, Open, Rates, Score, Standing, Trials};
-use judge::triage::pair::{Gap, Instance, Symptom};
+use judge::triage::pair::{ComparedFinding, Gap, Symptom};
 use results::Settings;
 use results::timeline::Detail;
 use serde::{Deserialize, Serialize};
 
+use super::differential_shrink::{Reduction, reduce};
 use super::history::Difference;
 use super::pairs::{Builds, Compared, find};
-use super::ratchet::{Reduction, reduce};
 use super::series::{Measured, Series};
 use crate::frontend::Silent;
 use crate::issue;
@@ -105,7 +105,7 @@ impl Progress {
         job: &Job<'_>,
         builds: Builds<'_>,
         original: &Arc<Compared>,
-        finding: &Instance,
+        finding: &ComparedFinding,
     ) -> Progress {
         let reduction = reduce(job, builds.base, original, finding);
         let Reduction { smallest, is_shared, is_minimal } = &reduction;
@@ -135,7 +135,7 @@ pub struct Visit {
     pub progress: Option<Progress>,
 }
 
-pub struct Inquiry<'a> {
+pub struct Attributor<'a> {
     pub builds: Builds<'a>,
     pub symptom: &'a Symptom,
     /// See [`judge::triage::attribution::Standard::ordinal`].
@@ -153,7 +153,7 @@ pub struct Inquiry<'a> {
     pub out: &'a Path,
 }
 
-impl Inquiry<'_> {
+impl Attributor<'_> {
     /// # Errors
     /// The scenario file cannot be written.
     pub fn visit(

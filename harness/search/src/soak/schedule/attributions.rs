@@ -1,4 +1,4 @@
-//! Divides the time of a soak with `--base` between runs and inquiries.
+//! Divides the time of a soak with `--base` between runs and attributions.
 //!
 //! It opens with plain seeds on both builds. From then on, leads and unexamined signatures precede
 //! new runs, and all other suspicions get the spare time.
@@ -11,7 +11,7 @@ use std::time::Duration;
 use judge::triage::attribution::{Attribution, Open, Score, Standing};
 use results::PartialSettings;
 
-use crate::change::inquiry::{Conclusion, Inquiry, Progress, Visit};
+use crate::change::attribute::{Attributor, Conclusion, Progress, Visit};
 use crate::change::pairs::{Builds, Compared};
 use crate::soak::reports::io;
 use crate::soak::tally::suspicions::{LISTED_MAX, Suspicion, Suspicions, scenario_of};
@@ -19,7 +19,7 @@ use crate::soak::tally::suspicions::{LISTED_MAX, Suspicion, Suspicions, scenario
 /// The opening ends after this many runs, after this share of `--for`, or with the first lead.
 const OPENING_RUNS: u64 = 40;
 const OPENING_SHARE: f64 = 0.2;
-/// Time is spare while runs have taken this many times as long as inquiries.
+/// Time is spare while runs have taken this many times as long as attributions.
 const RUNS_FACTOR: u32 = 2;
 /// Shrinking takes at most this share of the soak's remaining time.
 const SHRINKING_SHARE: f64 = 0.25;
@@ -50,8 +50,8 @@ pub enum Phase {
     Closing,
 }
 
-/// A suspicion, and what its inquiry has so far.
-pub struct InquiryJob {
+/// A suspicion, and what its attribution has so far.
+pub struct AttributionJob {
     pub suspicion: Suspicion,
     compared: Option<Arc<Compared>>,
     progress: Option<Progress>,
@@ -65,9 +65,9 @@ pub struct InquiryJob {
 }
 
 #[derive(Default)]
-pub struct Inquiries {
-    waiting: Vec<InquiryJob>,
-    /// The workers of each inquiry in progress.
+pub struct AttributionQueue {
+    waiting: Vec<AttributionJob>,
+    /// The workers of each attribution in progress.
     active: BTreeMap<Suspicion, usize>,
     /// The suspicions that have had a visit.
     begun: u32,
@@ -88,20 +88,20 @@ struct Claim {
     promise: f64,
 }
 
-impl Inquiries {
+impl AttributionQueue {
     pub fn resume(
         suspicions: Option<&Suspicions>,
         workers: usize,
         has_deadline: bool,
-    ) -> Inquiries {
+    ) -> AttributionQueue {
         let cases = || suspicions.into_iter().flat_map(Suspicions::cases);
         let open = cases().flat_map(|it| it.unsettled().take(LISTED_MAX));
-        Inquiries {
-            waiting: open.map(|it| InquiryJob::new(it.clone(), None)).collect(),
+        AttributionQueue {
+            waiting: open.map(|it| AttributionJob::new(it.clone(), None)).collect(),
             begun: cases().map(|it| it.concluded.len() as u32).sum(),
             workers,
             has_deadline,
-            ..Inquiries::default()
+            ..AttributionQueue::default()
         }
     }
 
@@ -112,7 +112,7 @@ impl Inquiries {
         for symptom in compared.pair.suspects() {
             let (case, suspicion) = (suspicions.of(&symptom.signature), Suspicion { run, symptom });
             if case.open.iter().take(LISTED_MAX).any(|it| *it == suspicion) {
-                self.waiting.push(InquiryJob::new(suspicion, held.cloned()));
+                self.waiting.push(AttributionJob::new(suspicion, held.cloned()));
             }
         }
     }
@@ -142,16 +142,16 @@ impl Inquiries {
         if is_early { Phase::Opening } else { Phase::Search }
     }
 
-    /// The next inquiry, unless a run is of more use. There are `free` workers.
+    /// The next attribution, unless a run is of more use. There are `free` workers.
     pub fn next(
         &mut self,
         suspicions: &Suspicions,
         free: usize,
         phase: Phase,
-    ) -> Option<InquiryJob> {
+    ) -> Option<AttributionJob> {
         let standings =
             BTreeMap::from_iter(suspicions.signatures().map(|it| (it, suspicions.standing(it))));
-        let standing = |job: &InquiryJob| standings[&job.suspicion.symptom.signature];
+        let standing = |job: &AttributionJob| standings[&job.suspicion.symptom.signature];
         self.waiting.retain(|it| standing(it) != Standing::Introduced);
         if phase == Phase::Closing && !self.has_deadline {
             self.waiting.retain(|it| it.visits > 0 || !is_fruitless(&it.suspicion, suspicions));
@@ -175,7 +175,7 @@ impl Inquiries {
         let share = if phase == Phase::Closing { free / self.waiting.len() } else { 0 };
         let of_lead = if claim.is_lead { self.workers.saturating_sub(self.busy()) / 2 } else { 0 };
         let workers = share.max(of_lead).max(1);
-        let mut job = InquiryJob { workers, ..self.waiting.remove(at) };
+        let mut job = AttributionJob { workers, ..self.waiting.remove(at) };
         job.is_hurried = job.visits == 0 && !claim.is_lead;
         // A shrunk script can depend on its seed. If a lead's first one did, its second run is tried whole.
         let earlier = suspicions.of(&job.suspicion.symptom.signature).concluded.values();
@@ -189,7 +189,7 @@ impl Inquiries {
         Some(job)
     }
 
-    fn claim(&self, job: &InquiryJob, suspicions: &Suspicions, standing: Standing) -> Claim {
+    fn claim(&self, job: &AttributionJob, suspicions: &Suspicions, standing: Standing) -> Claim {
         let (signature, is_lead) = (&job.suspicion.symptom.signature, standing == Standing::Lead);
         let (case, seeds) = (suspicions.of(signature), suspicions.seeds(signature));
         let examined = case.concluded.len()
@@ -214,7 +214,7 @@ impl Inquiries {
     }
 
     /// Ends a visit, and queues the next if that may decide more.
-    pub fn end(&mut self, job: InquiryJob, conclusion: Option<&Conclusion>, took: Duration) {
+    pub fn end(&mut self, job: AttributionJob, conclusion: Option<&Conclusion>, took: Duration) {
         self.active.remove(&job.suspicion);
         (self.visits, self.of_visits) = (self.visits + 1, self.of_visits + took);
 
@@ -231,7 +231,7 @@ impl Inquiries {
     }
 }
 
-/// Whether a suspicion is unexamined, and the inquiries into its signature rarely decide anything.
+/// Whether a suspicion is unexamined, and the attributions into its signature rarely decide anything.
 fn is_fruitless(suspicion: &Suspicion, all: &Suspicions) -> bool {
     let case = all.of(&suspicion.symptom.signature);
     let decided =
@@ -262,9 +262,9 @@ pub fn save(
     results::write_atomically(&path, text.as_bytes())
 }
 
-impl InquiryJob {
-    fn new(suspicion: Suspicion, compared: Option<Arc<Compared>>) -> InquiryJob {
-        InquiryJob {
+impl AttributionJob {
+    fn new(suspicion: Suspicion, compared: Option<Arc<Compared>>) -> AttributionJob {
+        AttributionJob {
             suspicion,
             compared,
             progress: None,
@@ -300,7 +300,7 @@ impl InquiryJob {
 
         let number = compared.pair.suspects().iter().take_while(|it| *it != symptom).count() + 1;
         let allowed = left.map_or(shrinking, |it| it.mul_f64(SHRINKING_SHARE).min(shrinking));
-        let inquiry = Inquiry {
+        let attributor = Attributor {
             builds,
             symptom,
             ordinal: self.ordinal,
@@ -311,7 +311,8 @@ impl InquiryJob {
             workers: self.workers,
             out: &original.with_extension(format!("{number}.toml")),
         };
-        let Visit { mut conclusion, progress } = inquiry.visit(&compared, self.progress.take())?;
+        let Visit { mut conclusion, progress } =
+            attributor.visit(&compared, self.progress.take())?;
         (self.compared, self.progress) = (Some(compared), progress);
         (self.score, self.visits) = (conclusion.score, self.visits + 1);
 
@@ -335,7 +336,7 @@ mod tests {
         add(&mut all, "b: rare", 5..6, 0, false);
         add(&mut all, "c: new", 6..8, 0, false);
 
-        let mut inquiries = Inquiries::resume(Some(&all), 1, true);
+        let mut attributions = AttributionQueue::resume(Some(&all), 1, true);
         let mut next = |minutes_left: u32| {
             let clock = Clock {
                 runs: 20,
@@ -343,10 +344,10 @@ mod tests {
                 length: Some(MINUTE * 10),
                 left: Some(MINUTE * minutes_left),
             };
-            let job = inquiries.next(&all, 1, inquiries.phase(&all, clock))?;
+            let job = attributions.next(&all, 1, attributions.phase(&all, clock))?;
             let Suspicion { run, symptom } = job.suspicion.clone();
             let conclusion = Conclusion::undecided(&symptom, Open::NoRecurrence);
-            inquiries.end(job, Some(&conclusion), MINUTE);
+            attributions.end(job, Some(&conclusion), MINUTE);
             all.conclude(run, conclusion);
             Some(run)
         };

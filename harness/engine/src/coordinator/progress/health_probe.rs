@@ -10,7 +10,7 @@ use protocol::NodeId;
 use protocol::any::AnyRequest;
 use serde_json::json;
 
-use super::silence::Account;
+use super::failure_detector::FailureDetector;
 use crate::coordinator::compare::replicas::{LOCAL_READ, Reader};
 use crate::coordinator::event::{Action, Invoke, Nanos, nanos};
 use crate::coordinator::plan::Plan;
@@ -18,24 +18,24 @@ use crate::coordinator::plan::Plan;
 /// The least time between two reads.
 const INTERVAL: Duration = Duration::from_millis(50);
 
-pub struct RollCall {
+pub struct HealthProbe {
     pub reader: Reader,
     /// A read of the fence, or else of the first key that a client has used.
     request: Option<AnyRequest>,
     next_at: Nanos,
 }
 
-impl RollCall {
-    pub fn new(plan: &Plan) -> Option<RollCall> {
+impl HealthProbe {
+    pub fn new(plan: &Plan) -> Option<HealthProbe> {
         let commands = plan.rounds.as_ref().map(|it| vec![it.api.fence.read.clone()]);
-        plan.has_roll_call().then(|| RollCall {
+        plan.has_roll_call().then(|| HealthProbe {
             reader: Reader::new(plan.senders() - 1),
             request: commands.map(|commands| Request::Send { commands, fence: None }.into()),
             next_at: 0,
         })
     }
 
-    pub fn next_wakeup(&self, now: Nanos, account: &Account) -> Option<Nanos> {
+    pub fn next_wakeup(&self, now: Nanos, account: &FailureDetector) -> Option<Nanos> {
         let own = self.reader.deadline().or(account.doubtful().map(|_| self.next_at));
         own.filter(|at| *at > now).into_iter().chain(account.next_doubt(now)).min()
     }

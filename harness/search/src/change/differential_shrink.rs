@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use judge::finding::Finding;
-use judge::triage::pair::{Instance, Step};
+use judge::triage::pair::{ComparedFinding, Step};
 use results::{RunDir, RunVerdict};
 
 use super::base::Base;
@@ -23,10 +23,10 @@ pub struct Reduction {
     pub is_minimal: bool,
 }
 
-struct Ratchet<'a> {
+struct DifferentialShrink<'a> {
     base: &'a Base,
     original: &'a Arc<Compared>,
-    finding: &'a Instance,
+    finding: &'a ComparedFinding,
     state: Mutex<Reduction>,
 }
 
@@ -34,7 +34,7 @@ pub fn reduce(
     job: &Job<'_>,
     base: &Base,
     original: &Arc<Compared>,
-    finding: &Instance,
+    finding: &ComparedFinding,
 ) -> Reduction {
     let start = Reduction { smallest: Arc::clone(original), is_shared: false, is_minimal: false };
     let has_base_served = original.pair.base.ok > 0 || original.pair.base.problem.is_none();
@@ -42,27 +42,27 @@ pub fn reduce(
         return start;
     }
 
-    let ratchet = Ratchet { base, original, finding, state: start.into() };
+    let filter = DifferentialShrink { base, original, finding, state: start.into() };
     let is_interrupted = &|| {
         // If no script reproduces the finding, the time is better spent on trials of the run itself.
-        let state = ratchet.state();
+        let state = filter.state();
         let is_stuck =
             Arc::ptr_eq(&state.smallest, original) && job.began.elapsed() >= job.budget() * 2 / 3;
         is_stuck || state.is_shared || (job.is_interrupted)()
     };
-    let launcher = Launcher { filter: Some(&ratchet), ..job.launcher };
+    let launcher = Launcher { filter: Some(&filter), ..job.launcher };
     // Each step is compared with the one before it, so they cannot run in parallel.
     let is_minimal = reduce_only(&Job { launcher, is_interrupted, jobs: Some(1), ..*job });
-    Reduction { is_minimal, ..ratchet.state().clone() }
+    Reduction { is_minimal, ..filter.state().clone() }
 }
 
-impl Ratchet<'_> {
+impl DifferentialShrink<'_> {
     fn state(&self) -> MutexGuard<'_, Reduction> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Filter for Ratchet<'_> {
+impl Filter for DifferentialShrink<'_> {
     fn find(&self, run: &RunDir, verdict: &RunVerdict) -> Option<Finding> {
         find(run, verdict, &self.finding.symptom)
     }

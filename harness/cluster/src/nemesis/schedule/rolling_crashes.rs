@@ -50,19 +50,19 @@ const SEQUENCE_END: u32 = 250;
 
 /// Draws the rolling crashes of a run.
 #[derive(Clone, Debug)]
-pub struct Relay {
+pub struct RollingCrashes {
     draws: Stream,
     /// For each step, its index into the schedule's kinds.
     kinds: [usize; SEQUENCE.len()],
 }
 
-impl Relay {
+impl RollingCrashes {
     /// `None` unless `kinds` has all the kinds of the sequence.
-    pub fn new(seed: u64, kinds: &[&'static FaultKind]) -> Option<Relay> {
+    pub fn new(seed: u64, kinds: &[&'static FaultKind]) -> Option<RollingCrashes> {
         let index = |crash: &Crash| kinds.iter().position(|kind| kind.name == crash.kind);
         let found: Vec<usize> = SEQUENCE.iter().filter_map(index).collect();
         let kinds = found.try_into().ok()?;
-        Some(Relay { draws: Stream::new(seed, "nemesis-relay"), kinds })
+        Some(RollingCrashes { draws: Stream::new(seed, "nemesis-relay"), kinds })
     }
 
     /// Draws whether the sequence replaces fault `id` at `begin`. If so, returns its faults and its
@@ -107,7 +107,7 @@ mod tests {
 
     fn drawn(seed: u64, kinds: &[&'static FaultKind]) -> Vec<Due> {
         let schedule = schedule(seed, kinds.len(), PACE, &[]);
-        schedule.with_relay(Relay::new(seed, kinds)).collect()
+        schedule.with_relay(RollingCrashes::new(seed, kinds)).collect()
     }
 
     #[test]

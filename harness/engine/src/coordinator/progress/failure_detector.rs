@@ -30,8 +30,8 @@ const TIMEOUT_MIN: Nanos = SECOND / 2;
 /// Local reads and health checks have their own timeouts. One that fails after this long is a miss.
 const SLOW_POLL: Nanos = 3 * SECOND / 2;
 /// A node is doubtful once it has owed an answer for this long, in virtual and in real time.
-const HESITATION: Nanos = SECOND / 10;
-const REAL_HESITATION: Nanos = SECOND / 2;
+const PROBE_AFTER: Nanos = SECOND / 10;
+const REAL_TIME_PROBE_AFTER: Nanos = SECOND / 2;
 /// An election may still explain a miss this long after a fault.
 const AFTERMATH: Nanos = 10 * SECOND;
 /// Kills stop waiting if no further miss follows within this time and a timeout.
@@ -57,7 +57,7 @@ pub struct Disturbance {
 
 /// How long a comparison of replicas may wait beyond its own limit.
 #[derive(Clone, Default)]
-pub struct Patience {
+pub struct WaitLimit {
     /// The nodes that are silent, and not yet overdue.
     pub awaited: Vec<NodeId>,
     /// The limit for a node that catches up.
@@ -67,7 +67,7 @@ pub struct Patience {
 }
 
 /// A request to send again.
-pub struct Repeat {
+pub struct Retry {
     pub node: NodeId,
     /// `None` if any kind will do.
     pub kind: Option<&'static str>,
@@ -87,7 +87,7 @@ struct Request {
 
 /// The misses since the last answer.
 #[derive(Default)]
-struct Gap {
+struct Unanswered {
     /// Present from the first unexplained miss on.
     silence: Option<Silence>,
     /// The unexplained misses that followed each other, their kinds, and the end of the last.
@@ -103,7 +103,7 @@ struct Gap {
 }
 
 #[derive(Default)]
-struct NodeAccount {
+struct NodeState {
     /// The kinds that it has served, in any incarnation.
     served: BTreeSet<&'static str>,
     /// The kinds whose latest answer since the last heal was a refusal that named no leader.
@@ -120,10 +120,10 @@ struct NodeAccount {
     /// When a local read was sent that it has left unanswered for too long, with no fault on it.
     ignored_at: Option<Nanos>,
     /// By kind. The gap of the whole node has none.
-    gaps: BTreeMap<Option<&'static str>, Gap>,
+    gaps: BTreeMap<Option<&'static str>, Unanswered>,
 }
 
-impl NodeAccount {
+impl NodeState {
     fn doubtful_at(&self, grace: Grace) -> Option<Nanos> {
         let since = self.owes_since?.max(self.disturbed_at.unwrap_or(0));
         Some(since.saturating_add(self.grace(grace)))
@@ -147,9 +147,9 @@ struct Grace {
     starting: Nanos,
 }
 
-pub struct Account {
+pub struct FailureDetector {
     ids: Vec<NodeId>,
-    nodes: Vec<NodeAccount>,
+    nodes: Vec<NodeState>,
     blocking: Vec<String>,
     is_api: bool,
     owes_local_reads: bool,
@@ -190,20 +190,20 @@ pub struct Account {
     pub timeouts: BTreeMap<String, u64>,
 }
 
-impl Account {
+impl FailureDetector {
     /// `None` for a replay of a run that kept no account.
-    pub fn new(plan: &Plan) -> Option<Account> {
+    pub fn new(plan: &Plan) -> Option<FailureDetector> {
         // A client program's own timeout may expire a little earlier.
         let timeout = nanos(plan.clients.op_timeout).max(TIMEOUT_MIN) / 10 * 9;
-        (!plan.quirks.no_silences).then(|| Account {
+        (!plan.quirks.no_silences).then(|| FailureDetector {
             ids: plan.nodes.clone(),
-            nodes: plan.nodes.iter().map(|_| NodeAccount::default()).collect(),
+            nodes: plan.nodes.iter().map(|_| NodeState::default()).collect(),
             blocking: plan.recovery.blocking.clone(),
             is_api: plan.rounds.is_some(),
             owes_local_reads: !plan.quirks.waits_without_quorum,
             is_virtual: plan.is_deterministic,
             grace: Grace {
-                running: if plan.is_deterministic { HESITATION } else { REAL_HESITATION },
+                running: if plan.is_deterministic { PROBE_AFTER } else { REAL_TIME_PROBE_AFTER },
                 starting: Nanos::MAX,
             },
             doubts_starting_nodes: !plan.quirks.unasked_restarts,
@@ -377,9 +377,9 @@ impl Account {
             .filter(|it| it.repeats == 0 && (it.silence.is_some() || it.is_owed));
         let command = gap.and_then(|it| it.command);
         node.gaps.extend(
-            command
-                .is_some()
-                .then(|| (Some(kind), Gap { command, is_owed: true, ..Gap::default() })),
+            command.is_some().then(|| {
+                (Some(kind), Unanswered { command, is_owed: true, ..Unanswered::default() })
+            }),
         );
         node.gaps.remove(&None);
 
@@ -453,7 +453,7 @@ impl Account {
     }
 
     /// Adds an unexplained miss.
-    fn widen(&mut self, now: Nanos, gap: &mut Gap, key: Option<&str>, request: &Request) {
+    fn widen(&mut self, now: Nanos, gap: &mut Unanswered, key: Option<&str>, request: &Request) {
         gap.kinds.insert(request.kind);
         gap.vain_repeats = 0;
         if request.sent_at >= gap.missed_at {
@@ -501,7 +501,7 @@ impl Account {
     }
 
     /// A backup may ignore clients by design. Then a primary answers them, and no other node does.
-    fn expects_answer(&self, gap: &Gap) -> bool {
+    fn expects_answer(&self, gap: &Unanswered) -> bool {
         let has_primary = gap.silence.as_ref().is_none_or(|it| self.answered_at > it.since_ns);
         let is_outage = !has_primary && (self.healed_at.is_none() || self.is_stuck);
         let do_backups_answer = self.is_api || self.turns >= TURNS_MIN || self.nodes.len() == 1;
@@ -509,11 +509,11 @@ impl Account {
     }
 
     /// Whether the node has missed more than requests that may block by design.
-    fn is_total(&self, gap: &Gap) -> bool {
+    fn is_total(&self, gap: &Unanswered) -> bool {
         gap.kinds.contains(LOCAL) || !self.is_api && gap.kinds.len() > 1
     }
 
-    fn gaps(&self) -> impl Iterator<Item = (usize, Option<&'static str>, &Gap)> {
+    fn gaps(&self) -> impl Iterator<Item = (usize, Option<&'static str>, &Unanswered)> {
         let nodes = self.nodes.iter().enumerate();
         nodes.flat_map(|(at, node)| node.gaps.iter().map(move |(key, gap)| (at, *key, gap)))
     }
@@ -525,7 +525,7 @@ impl Account {
 
     /// A running node that had not answered anything for a while at this time, and has not since.
     pub fn unheard(&self, time: Nanos) -> Option<&NodeId> {
-        let is_unheard = |(at, node): &(usize, &NodeAccount)| {
+        let is_unheard = |(at, node): &(usize, &NodeState)| {
             let is_disturbed = (self.disturbance.nodes >> at) & 1 == 1;
             let silent_since = if node.has_started {
                 node.heard_at
@@ -565,20 +565,20 @@ impl Account {
     }
 
     /// `None` once the recovery has failed.
-    pub fn patience(&self, now: Nanos) -> Option<Patience> {
-        let is_awaited = |(at, _, gap): &(usize, _, &Gap)| {
+    pub fn wait_limit(&self, now: Nanos) -> Option<WaitLimit> {
+        let is_awaited = |(at, _, gap): &(usize, _, &Unanswered)| {
             let is_asked = now - gap.missed_at < self.longest;
             gap.kinds.contains(LOCAL) && is_asked && !self.is_hung(&self.ids[*at])
         };
         let awaited = self.gaps().filter(is_awaited).map(|(at, ..)| self.ids[at].clone()).collect();
-        (!self.is_stuck).then_some(Patience {
+        (!self.is_stuck).then_some(WaitLimit {
             awaited,
             longest: self.longest,
             is_cheap: self.is_virtual,
         })
     }
 
-    fn needs_repeat(&self, at: usize, key: Option<&str>, gap: &Gap) -> bool {
+    fn needs_repeat(&self, at: usize, key: Option<&str>, gap: &Unanswered) -> bool {
         if self.is_hung(&self.ids[at]) || gap.vain_repeats >= VAIN_REPEATS_MAX {
             return false;
         }
@@ -592,7 +592,7 @@ impl Account {
         silence.overdue_ns.is_none() && self.expects_answer(gap) && (key.is_some() || may_be_total)
     }
 
-    fn next_repeat(&self) -> Option<(usize, Option<&'static str>, &Gap)> {
+    fn next_repeat(&self) -> Option<(usize, Option<&'static str>, &Unanswered)> {
         let open = self.gaps().filter(|(at, key, gap)| self.needs_repeat(*at, *key, gap));
         let next = open.min_by_key(|(.., gap)| (gap.repeat_at, gap.repeats));
         next.filter(|_| !self.is_stuck && self.repeats < REPEATS_MAX)
@@ -604,13 +604,13 @@ impl Account {
     }
 
     /// Takes the repeat that is due.
-    pub fn repeat(&mut self, now: Nanos) -> Option<Repeat> {
+    pub fn repeat(&mut self, now: Nanos) -> Option<Retry> {
         let (at, kind, _) = self.next_repeat().filter(|(.., gap)| now >= gap.repeat_at)?;
         let gap = self.nodes[at].gaps.get_mut(&kind)?;
         gap.repeats += 1;
         gap.vain_repeats += 1;
         self.repeats += 1;
-        Some(Repeat { node: self.ids[at].clone(), kind, command: gap.command.clone() })
+        Some(Retry { node: self.ids[at].clone(), kind, command: gap.command.clone() })
     }
 
     pub fn silences(&self) -> Vec<Silence> {

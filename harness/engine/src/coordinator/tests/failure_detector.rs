@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use super::simulator::{MS, plan};
 use crate::coordinator::event::{Action, Event, Invoke};
 use crate::coordinator::nodes::Nodes;
-use crate::coordinator::progress::silence::{Account, Disturbance};
+use crate::coordinator::progress::failure_detector::{Disturbance, FailureDetector};
 
 /// Both kinds are served by two nodes in turn.
 const BEFORE: &str = "1r+ 2r+ 1w+ 2w+";
@@ -17,7 +17,7 @@ const BEFORE: &str = "1r+ 2r+ 1w+ 2w+";
 fn play(events: &str) -> &'static str {
     let mut plan = plan(0, 1, None);
     plan.recovery.blocking = vec!["block".into()];
-    let (mut account, nodes) = (Account::new(&plan).unwrap(), Nodes::new(&plan.nodes));
+    let (mut account, nodes) = (FailureDetector::new(&plan).unwrap(), Nodes::new(&plan.nodes));
     let (mut now, mut disturbance) = (0, Disturbance::default());
 
     for word in events.split(' ') {

@@ -1,6 +1,6 @@
 //! Performs a scenario's episodes, one after the other, each on a healthy cluster.
 //!
-//! The director arms an episode's point and begins its subject. When a thread reaches the point, a
+//! The episode runner arms an episode's point and begins its subject. When a thread reaches the point, a
 //! [`Race`] runs the rivals. Then the cluster settles, the aftermath follows, and it settles again.
 //! Faults and operations are recorded as any others are, so a run can be turned into a script.
 
@@ -97,7 +97,7 @@ struct Play {
     aftermath: Option<FaultId>,
 }
 
-pub struct Director {
+pub struct EpisodeRunner {
     seed: u64,
     script: VecDeque<Episode>,
     /// The points of the whole script.
@@ -142,9 +142,9 @@ impl Play {
     }
 }
 
-impl Director {
+impl EpisodeRunner {
     /// `None` if the run has no episodes.
-    pub fn new(plan: &Plan) -> Option<Director> {
+    pub fn new(plan: &Plan) -> Option<EpisodeRunner> {
         let Plan { faults, clients, .. } = plan;
         let Schedule::Episodes(episodes) = &faults.schedule else { return None };
 
@@ -152,7 +152,7 @@ impl Director {
         let election = Duration::from_millis(plan.timing.election_timeout_ms_max);
         let kinds =
             faults.kinds.iter().filter(|it| plan.nodes.len() > 1 || !episode::needs_peer(it));
-        Some(Director {
+        Some(EpisodeRunner {
             seed: plan.seed,
             script: episodes.iter().cloned().collect(),
             points: episodes.iter().filter_map(|it| it.point.clone()).collect(),
