@@ -1,8 +1,9 @@
-//! Performs a scenario's episodes, one after the other, each on a healthy cluster.
+//! Forces races, by running a scenario's episodes one after the other, each on a healthy cluster.
 //!
-//! The episode runner arms an episode's point and begins its subject. When a thread reaches the point, a
-//! [`Race`] runs the rivals. Then the cluster settles, the aftermath follows, and it settles again.
-//! Faults and operations are recorded as any others are, so a run can be turned into a script.
+//! An episode sets a breakpoint (its *point*), and starts an operation or a recovery (its *subject*).
+//! While a thread is held at the breakpoint, [`race`] runs other operations and faults (its
+//! *rivals*). Those words are keys of scenario files. All steps are ordinary operations and faults,
+//! so the history and the fault log record them as usual.
 
 mod context;
 mod race;
@@ -29,6 +30,7 @@ use workloads::{Operation, Outcome};
 use super::Plan;
 use super::Schedule;
 use super::event::{Action, Nanos, Note, nanos};
+use super::workload::Workload;
 pub use context::Cluster;
 use race::{Hit, Race};
 
@@ -221,7 +223,7 @@ impl EpisodeRunner {
             aftermaths: aftermaths.into_iter().filter(|it| it.1).map(|it| it.0).collect(),
         };
         let mistake =
-            episode::mistake(self.script.make_contiguous(), &menu, cluster.commands.is_some());
+            episode::mistake(self.script.make_contiguous(), &menu, cluster.workload.is_commands());
         cluster.out.extend(mistake.map(|why| Action::Note(Note::Unfired(why))));
         if self.script.pop_front_if(|it| it.subject == SURVEY).is_some() {
             let calm = |name: &str| update!(Episode { subject: name.into(), ..Episode::default() });
@@ -460,7 +462,9 @@ impl EpisodeRunner {
         if cluster.now < self.next_load {
             return;
         }
-        if let Some(rounds) = cluster.rounds.as_mut().filter(|_| is_wanted) {
+        if let Workload::Rounds(rounds) = cluster.workload
+            && is_wanted
+        {
             rounds.request(cluster.now, "", matches!(self.stage, Stage::Settling { .. }));
         } else if cluster.pending() < 2 {
             cluster.send_next(None, false);

@@ -313,7 +313,7 @@ impl Faults {
                 || awaits_node
                 || self.awaits_answer
                 || self.must_wait(&pending, now, nodes)
-                || self.awaits_roll_call(&pending, now)
+                || self.awaits_health_probe(&pending, now)
             {
                 true => self.postpone(pending, now),
                 false => self.inject(pending, now, nodes, out),

@@ -7,6 +7,7 @@
 //! A run has five stages: startup, until the cluster serves; the workload under faults; recovery,
 //! with all faults healed and the workload still running; final reads of every live key; shutdown.
 
+mod advance;
 mod compare;
 mod episode_runner;
 pub mod event;
@@ -39,9 +40,8 @@ use workloads::generator::Generators;
 
 use compare::continuity::Continuity;
 use compare::replicas::Replicas;
-use compare::rounds::Rounds;
 use episode_runner::{Cluster, EpisodeRunner};
-use event::{Action, Armed, Ending, Event, Invoke, Nanos, Note, Traffic, nanos};
+use event::{Action, Armed, ClientIndex, Ending, Event, Invoke, Nanos, Note, Traffic, nanos};
 use faults::Faults;
 pub use limits::{ORDERLY_STOP, OVERDUE_MAX};
 use nodes::Nodes;
@@ -51,8 +51,11 @@ use phases::Phase;
 pub use plan::{
     ActionPlan, ClientPlan, ExitPlan, FaultPlan, Plan, RecoveryPlan, RoundsPlan, Schedule, SqlPlan,
 };
+use progress::failure_detector::FailureDetector;
+use progress::health_probe::HealthProbe;
 use progress::host_load::HostLoad;
 use startup::Startup;
+use workload::Workload;
 use workload::aim::Aim;
 use workload::clients::Clients;
 pub use workload::positions::position_in;
@@ -73,10 +76,9 @@ pub struct Coordinator {
     exits: Exits,
     breaches: Breaches,
 
-    workload: Generators,
+    workload: Workload,
+    generators: Generators,
     clients: Clients,
-    commands: Option<workload::commands::Scheduler>,
-    rounds: Option<Rounds>,
     aim: Option<Aim>,
     /// Detects an unsupported workload. `None` after an unexpected exit, so that a configuration
     /// error cannot mask that finding.
@@ -92,8 +94,8 @@ pub struct Coordinator {
     /// Present if nodes support `local-read`.
     replicas: Option<Replicas>,
     continuity: Continuity,
-    detector: Option<progress::failure_detector::FailureDetector>,
-    health_probe: Option<progress::health_probe::HealthProbe>,
+    detector: Option<FailureDetector>,
+    health_probe: Option<HealthProbe>,
     /// Whether a wait after the last heal has reached its limit, so that stacks may be of use.
     seems_stuck: bool,
     is_deterministic: bool,
@@ -152,11 +154,10 @@ impl Coordinator {
                 is_early: plan.starts_early,
             },
             breaches: Breaches::default(),
-            commands: workload::commands::Scheduler::new(&plan),
-            rounds: Rounds::new(&plan),
+            workload: Workload::new(&plan),
             continuity: Continuity::new(&plan),
-            detector: progress::failure_detector::FailureDetector::new(&plan),
-            health_probe: progress::health_probe::HealthProbe::new(&plan),
+            detector: FailureDetector::new(&plan),
+            health_probe: HealthProbe::new(&plan),
             seems_stuck: false,
             is_deterministic: plan.is_deterministic,
             aim: aims.then(|| Aim::new(seed, &plan.faults.moments)),
@@ -174,7 +175,7 @@ impl Coordinator {
             faults: Faults::new(plan.faults, seed, members, &plan.clients, &plan.timing),
             clients: Clients::new(plan.clients, seed),
             recovery: plan.recovery,
-            workload: plan.workload,
+            generators: plan.workload,
         }
     }
 
@@ -190,9 +191,8 @@ impl Coordinator {
     /// Takes all further draws from the branch's seed.
     pub fn branch(&mut self, now: Nanos, branch: Branch) {
         self.clients.reseed(branch.seed);
+        self.generators.reseed(branch.seed);
         self.workload.reseed(branch.seed);
-        self.commands.iter_mut().for_each(|it| it.reseed(branch.seed));
-        self.rounds.iter_mut().for_each(|it| it.reseed(branch.seed));
         self.heal_at = branch.heal_at.map_or(self.heal_at, |at| nanos(at.0));
         let now = match &mut self.phase {
             // The schedule's clock is at 0 until the workload begins.
@@ -238,14 +238,16 @@ impl Coordinator {
 
     /// Whether the driver must report [`Coordinator::traffic`].
     pub fn has_commands(&self) -> bool {
-        self.commands.is_some()
+        self.workload.is_commands()
     }
 
     /// Records data between the test commands and a node. It must be reported before the exit of
     /// the command.
     pub fn traffic(&mut self, now: Nanos, traffic: Traffic) {
         self.faults.plan.switch.take_if(|it| Some(&*it) == traffic.node.as_ref());
-        self.commands.iter_mut().for_each(|it| it.traffic(now, &traffic));
+        if let Workload::Commands(commands) = &mut self.workload {
+            commands.traffic(now, &traffic);
+        }
     }
 
     /// Whether the workload runs, and faults may be injected.
@@ -286,7 +288,7 @@ impl Coordinator {
     }
 
     fn totals(&self) -> Totals {
-        self.commands.as_ref().map_or(self.clients.totals(), |it| it.totals)
+        self.workload.totals(&self.clients)
     }
 
     /// The current state, for the progress display.
@@ -337,7 +339,7 @@ impl Coordinator {
         self.episode_runner.iter_mut().for_each(|it| it.follow(&out[followed..]));
         self.publish_watches(&mut out);
         // The exit of a test command says nothing about any one node.
-        if let Some(detector) = self.detector.as_mut().filter(|_| self.commands.is_none()) {
+        if let Some(detector) = self.detector.as_mut().filter(|_| !self.workload.is_commands()) {
             detector.follow(now, &out, self.faults.disturbance(&self.nodes));
             self.health_probe.iter_mut().for_each(|it| it.follow(&out));
         }
@@ -367,11 +369,10 @@ impl Coordinator {
         out: &mut Vec<Action>,
         act: impl FnOnce(&mut EpisodeRunner, &mut Cluster<'_>) -> T,
     ) -> Option<T> {
-        let Coordinator { episode_runner, faults, nodes, clients, workload, .. } = self;
-        let (commands, rounds) = (self.commands.as_mut(), self.rounds.as_mut());
+        let Coordinator { episode_runner, faults, nodes, clients, workload, generators, .. } = self;
         let versioned = self.replicas.as_mut().and_then(|it| it.versioned.as_mut());
         let mut cluster =
-            Cluster { now, faults, nodes, clients, workload, commands, rounds, versioned, out };
+            Cluster { now, faults, nodes, clients, workload, generators, versioned, out };
         episode_runner.as_mut().map(|it| act(it, &mut cluster))
     }
 
@@ -418,18 +419,10 @@ impl Coordinator {
             }
 
             Event::Answered { client, msg_id, reply } if Replicas::is_own(msg_id) => {
-                self.health_probe.iter_mut().for_each(|it| _ = it.reader.end(client, msg_id));
-                self.replicas.iter_mut().for_each(|it| it.ended(now, client, msg_id, Ok(&reply)));
-                self.rounds
-                    .iter_mut()
-                    .for_each(|it| it.scanner.ended(now, client, msg_id, Ok(&reply)));
+                self.local_read_ended(now, client, msg_id, Ok(&reply));
             }
             Event::AttemptEnded { client, msg_id, why, .. } if Replicas::is_own(msg_id) => {
-                self.health_probe.iter_mut().for_each(|it| _ = it.reader.end(client, msg_id));
-                self.replicas.iter_mut().for_each(|it| it.ended(now, client, msg_id, Err(&why)));
-                self.rounds
-                    .iter_mut()
-                    .for_each(|it| it.scanner.ended(now, client, msg_id, Err(&why)));
+                self.local_read_ended(now, client, msg_id, Err(&why));
             }
 
             Event::Answered { client, msg_id, reply }
@@ -451,14 +444,16 @@ impl Coordinator {
 
             Event::Answered { client, msg_id, reply } => {
                 let is_stopping = self.is_stopping();
-                if let Some(commands) = self.commands.as_mut().filter(|_| !is_stopping) {
+                if let Workload::Commands(commands) = &mut self.workload
+                    && !is_stopping
+                {
                     return commands.answered(now, client, &reply, out);
                 }
                 if let Some((node, invoked_at)) = self.clients.attempt(client, msg_id) {
                     self.count_if_unclear(&reply, &node, invoked_at);
                 }
 
-                let workload = &mut self.workload;
+                let workload = &mut self.generators;
                 let (served, breach) =
                     self.clients.answered(client, msg_id, &reply, now, workload, out);
                 if let (Some(served), Phase::Recovering(wait)) = (served, &mut self.phase) {
@@ -478,7 +473,7 @@ impl Coordinator {
                 }
             }
             Event::AnsweredLate { client, msg_id, reply } => {
-                let workload = &mut self.workload;
+                let workload = &mut self.generators;
                 match self.clients.overdue.answered(client, msg_id, &reply, workload) {
                     Some(Ok(completion)) => out.push(Action::CompleteLate(completion)),
                     Some(Err((node, what))) => self.breached(node, Malformed, what, out),
@@ -487,7 +482,7 @@ impl Coordinator {
             }
             Event::Breached { node, kind, what } => self.breached(node, kind, what, out),
             Event::AttemptEnded { client, msg_id, sent, why } => {
-                let workload = &mut self.workload;
+                let workload = &mut self.generators;
                 self.clients.attempt_ended(client, msg_id, sent, &why, now, workload, out);
             }
 
@@ -571,6 +566,25 @@ impl Coordinator {
             Event::Interrupted => self.stop(now, Ending::Interrupted, out),
             Event::Unusable => self.stop(now, Ending::ContractBroken, out),
             Event::HarnessFailed(why) => self.stop(now, Ending::HarnessFailed(why), out),
+        }
+    }
+
+    /// Passes the result of a read of a node's own state to all that send such reads.
+    fn local_read_ended(
+        &mut self,
+        now: Nanos,
+        client: ClientIndex,
+        msg_id: u64,
+        result: Result<&AnyReply, &str>,
+    ) {
+        if let Some(probe) = &mut self.health_probe {
+            probe.reader.end(client, msg_id);
+        }
+        if let Some(replicas) = &mut self.replicas {
+            replicas.ended(now, client, msg_id, result);
+        }
+        if let Workload::Rounds(rounds) = &mut self.workload {
+            rounds.scanner.ended(now, client, msg_id, result);
         }
     }
 

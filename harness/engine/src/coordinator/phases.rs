@@ -1,5 +1,8 @@
 //! The phases of a run, and the transitions between them.
 //!
+//! [`Phase`] lists them in order, and `next_phase` says when each ends. `advance.rs` has the work
+//! that is due within a phase.
+//!
 //! Every phase has a time limit. A timeout that only the harness can cause, such as an unconfirmed
 //! start or exit, is a harness failure and never a finding.
 
@@ -10,15 +13,13 @@ use cluster::manifest::LivenessFailure::{Membership, UnresponsiveNode};
 use protocol::NodeId;
 
 use super::Coordinator;
-use super::compare::replicas::Replicas;
-use super::compare::rounds::{Context, Goal, Rounds};
+use super::compare::rounds::Goal;
 use super::episode_runner::EpisodeRunner;
 use super::event::{Action, Ending, Nanos, Note, Report, nanos};
 use super::limits;
 use super::nodes::{Node, Process};
-use super::progress::failure_detector::FailureDetector;
 use super::progress::recovery::RecoveryWait;
-use super::workload::client::TargetedOp;
+use super::workload::Workload;
 use super::workload::support::Support;
 
 pub(super) enum Phase {
@@ -89,290 +90,31 @@ impl Coordinator {
         matches!(self.phase, Phase::Recovering(_)) && self.nodes.absences().are_awaited()
     }
 
-    /// The latest time at which the driver must report [`super::Event::Wakeup`].
-    pub fn next_wakeup(&self, now: Nanos) -> Option<Nanos> {
-        let phase = match &self.phase {
-            Phase::Starting { until }
-            | Phase::Running { until }
-            | Phase::Healing { until }
-            | Phase::Restoring { until }
-            | Phase::Settling { until }
-            | Phase::Sampling { until }
-            | Phase::Stopping { until, .. } => Some(*until),
-            // After the deadline no operation is invoked, and pending ones have their own timeouts.
-            Phase::FinalReads { until, .. } => Some(*until).filter(|until| *until > now),
-            Phase::Recovering(wait) => Some(wait.until(now)),
-            Phase::Comparing => self.replicas.as_ref().and_then(Replicas::next_wakeup),
-            Phase::Preparing => self.rounds.as_ref().map(|_| self.startup.until),
-            Phase::Draining | Phase::Concluding => {
-                self.detector.as_ref().and_then(FailureDetector::repeat_at).filter(|at| *at > now)
-            }
-            Phase::Closing | Phase::Finished => None,
-        };
-
-        let faults = match self.phase {
-            Phase::Running { .. } | Phase::Closing => self.faults.next_wakeup(),
-            _ => None,
-        };
-        let faults_may_act = self.is_under_faults();
-        let operator =
-            self.is_operator_active().then(|| self.faults.operator.next_wakeup()).flatten();
-        let clients = match self.phase {
-            Phase::Stopping { .. } | Phase::Finished => None,
-            _ => {
-                self.commands.as_ref().map_or(self.clients.next_wakeup(), |it| it.next_wakeup(now))
-            }
-        };
-
-        let arming = self.clients.next_arming().filter(|_| faults_may_act);
-        let replicas = self.replicas.as_ref().filter(|_| !self.is_stopping());
-        let versioned = replicas.and_then(|it| it.versioned.as_ref()?.next_wakeup());
-        let episode_runner = self.episode_runner.as_ref().filter(|_| faults_may_act);
-        let episode = episode_runner.and_then(|it| it.next_wakeup(now));
-        let rounds = self.rounds.as_ref().and_then(|it| it.next_wakeup(now));
-
-        let health_probe = self
-            .health_probe
-            .as_ref()
-            .filter(|_| faults_may_act)
-            .and_then(|it| it.next_wakeup(now, self.detector.as_ref()?));
-        [phase, faults, operator, clients, arming, versioned, episode, rounds, health_probe]
-            .into_iter()
-            .flatten()
-            .min()
-    }
-
-    fn is_operator_active(&self) -> bool {
-        matches!(
-            self.phase,
-            Phase::Running { .. }
-                | Phase::Closing
-                | Phase::Healing { .. }
-                | Phase::Restoring { .. }
-                | Phase::Recovering(_)
-        )
-    }
-
-    /// Compares replicas while the workload runs without faults and operator requests.
-    fn compare_versions(&mut self, now: Nanos, out: &mut Vec<Action>) {
-        if let Some(Replicas { versioned: Some(versioned), extra_keys, .. }) = &mut self.replicas {
-            let is_quiet = matches!(self.phase, Phase::Running { .. } | Phase::Recovering(_))
-                && self.faults.is_healed()
-                && self.faults.operator.next_wakeup().is_none();
-            let keys = || [self.workload.replica_keys(), extra_keys.clone()].concat();
-            versioned.advance(now, is_quiet, keys, out);
-            versioned.observe(self.continuity.epoch);
-        }
-    }
-
-    /// Shows the comparisons of states the actions from `followed` on.
-    fn follow(&mut self, now: Nanos, out: &[Action], followed: &mut usize) {
-        let new = &out[std::mem::replace(followed, out.len())..];
-        self.continuity.follow(new);
-        self.rounds.iter_mut().for_each(|it| it.follow(now, new));
-    }
-
-    fn advance_rounds(&mut self, now: Nanos, out: &mut Vec<Action>) {
-        let detector = self.detector.as_ref().filter(|_| matches!(self.phase, Phase::Comparing));
-        let wait_limit = detector.and_then(|it| it.wait_limit(now));
-        let is_quorum_lost = detector.is_some() && self.is_quorum_lost();
-        let Coordinator { rounds: Some(rounds), faults, nodes, clients, workload, .. } = self
-        else {
-            return;
-        };
-        let (epoch, had_diverged) = (self.continuity.epoch, rounds.has_diverged());
-        let is_healed = faults.is_healed()
-            && faults.operator.actions.is_idle()
-            && faults.operator.membership_problem().is_none();
-        rounds.advance(&mut Context {
-            now,
-            is_healed,
-            epoch,
-            wait_limit,
-            is_quorum_lost,
-            nodes,
-            clients,
-            workload,
-            out,
-        });
-        faults.suspend(now, rounds.needs_calm(now));
-
-        // Later differences would only be consequences of this one.
-        if rounds.has_diverged() && !had_diverged {
-            out.push(Action::Note(Note::States(rounds.results().into())));
-            if let Phase::Running { until } = &mut self.phase {
-                *until = now;
-            }
-        }
-    }
-
-    fn pursue(&mut self, now: Nanos, goal: Option<Goal>) {
-        self.rounds.iter_mut().for_each(|it| it.pursue(now, goal));
-    }
-
-    fn are_rounds_done(&self) -> bool {
-        self.rounds.as_ref().is_none_or(|it| it.goal.is_none())
-    }
-
-    /// Handles everything that is due, and takes all enabled phase transitions.
-    pub(super) fn advance(&mut self, now: Nanos, out: &mut Vec<Action>) {
-        let mut followed = 0;
-        loop {
-            if let Phase::Running { until } = &mut self.phase
-                && let saved @ 1.. = self.faults.fast_forward(now)
-            {
-                // A branch's `heal_at` is not part of the script, so it does not move.
-                if *until != self.heal_at {
-                    *until = until.saturating_sub(saved);
-                }
-                self.clients.fast_forward(now, saved);
-            }
-
-            if matches!(self.phase, Phase::Running { until } if now < until)
-                && !self.rounds.as_ref().is_some_and(Rounds::is_suspicious)
-                && self.direct(now, out, EpisodeRunner::advance) == Some(false)
-            {
-                self.phase = Phase::Running { until: now };
-            }
-
-            // Do not inject a fault once the time limit is reached, because it would be healed at
-            // once.
-            let faults_act = match self.phase {
-                Phase::Running { until } => now < until,
-                Phase::Closing => true,
-                _ => false,
-            };
-            self.faults.silent = self.probe_nodes(now, out);
-            if faults_act {
-                self.faults.count(self.totals());
-                self.clients.limit_writes(now);
-
-                self.faults.advance(now, &mut self.nodes, out);
-                if self.faults.restart_due_at == Some(now) {
-                    self.probe_nodes(now, out);
-                }
-                self.clients.need_load(self.faults.awaits_effect());
-                if self.faults.take_rush() {
-                    self.clients.rush();
-                }
-                self.faults.take_bursts(now).iter().for_each(|node| self.clients.burst(node));
-                for node in self.faults.take_probes(now, &self.nodes) {
-                    self.clients.aim(&node, TargetedOp::Any);
-                }
-                self.clients.arm(now, &self.nodes);
-            }
-
-            if let (Phase::Comparing, Some(replicas)) = (&self.phase, &mut self.replicas) {
-                replicas.wait_limit = self.detector.as_ref().and_then(|it| it.wait_limit(now));
-                replicas.advance(now, out);
-            }
-
-            if self.is_operator_active() {
-                if let Some(rejoin) = &mut self.faults.operator.rejoin {
-                    rejoin.advance(now, &mut self.nodes, out);
-                }
-                let actions = &mut self.faults.operator.actions;
-                actions.advance(now, &mut self.nodes, self.clients.pending() == 0, out);
-                self.clients.is_stopped = actions.stops_clients();
-
-                self.faults.operator.advance(now, self.nodes.leader(), out);
-                if self.faults.operator.is_stuck(now) {
-                    let why = "the end of an abandoned operator request was never reported";
-                    self.stop(now, Ending::HarnessFailed(why.to_owned()), out);
-                }
-            }
-
-            if !matches!(self.phase, Phase::Stopping { .. } | Phase::Finished) {
-                if let Phase::Recovering(wait) = &mut self.phase
-                    && wait.ends_read_only(
-                        now,
-                        self.clients.is_read_only(),
-                        &self.nodes,
-                        self.faults.operator.membership_problem(),
-                    )
-                {
-                    self.clients.end_read_only();
-                }
-
-                self.clients.advance(now, &mut self.workload, out);
-                self.follow(now, out, &mut followed);
-                self.advance_rounds(now, out);
-                self.follow(now, out, &mut followed);
-                self.compare_versions(now, out);
-                self.commands.iter_mut().for_each(|it| it.advance(now, out));
-
-                if let Some(ending) = self.commands.as_mut().and_then(|it| it.ending.take()) {
-                    self.stop(now, ending, out);
-                }
-                if let Some(why) = self.workload.failure() {
-                    self.stop(now, Ending::HarnessFailed(why), out);
-                }
-                if let Some(client) = self.clients.stuck(now) {
-                    let why = format!(
-                        "client {client} did not report the end of an abandoned attempt within {} s",
-                        limits::ABANDON_TIMEOUT.as_secs()
-                    );
-                    self.stop(now, Ending::HarnessFailed(why), out);
-                }
-            }
-
-            match self.next_phase(now, out) {
-                Some(next) => self.phase = next,
-                None => return,
-            }
-        }
-    }
-
     /// The next phase, if the current one is over. Emits the actions of the transition.
-    fn next_phase(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
-        let are_commands_idle = self.commands.as_ref().is_none_or(|it| it.is_idle(now));
+    pub(super) fn next_phase(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
         match self.phase {
             Phase::Starting { until } => self.await_cluster(now, until, out),
-            Phase::Preparing if !self.are_rounds_done() => {
-                let why = self.rounds.as_ref().filter(|_| now >= self.startup.until)?.problem();
-                let why = format!(
-                    "the cluster was not ready for commands within {:?}: {why}",
-                    self.startup.limit
-                );
-                Some(self.begin_stop(now, Ending::NeverServed(why), out))
-            }
-            Phase::Preparing => are_commands_idle.then(|| self.begin_workload(now, out)),
-            Phase::Running { until } => (now >= until).then(|| self.close_faults(now, out)),
-            Phase::Closing => self.faults.is_healed().then(|| self.begin_healing(now, out)),
+            Phase::Preparing => self.await_preparation(now, out),
+            Phase::Running { until } if now >= until => Some(self.close_faults(now, out)),
+            Phase::Closing if self.faults.is_healed() => Some(self.begin_healing(now, out)),
             Phase::Healing { until } => self.await_nodes(now, until, out),
             Phase::Restoring { until } => self.await_restoration(now, until, out),
             Phase::Recovering(_) => self.await_progress(now, out),
-            Phase::Draining => {
-                let is_idle = self.clients.is_idle() && are_commands_idle;
-                if !is_idle || self.rounds.is_none() && self.repeat_unanswered(now, out) {
-                    return None;
-                }
-                let time = self.recovery.confirmation.map(|it| it.time()).unwrap_or_default();
-                Some(Phase::Settling {
-                    until: now.saturating_add(nanos(time.min(self.recovery.limit))),
-                })
-            }
-            Phase::Settling { until } => (now >= until).then(|| self.begin_final_reads(now)),
+            Phase::Draining => self.await_idle_clients(now, out),
+            Phase::Settling { until } if now >= until => Some(self.begin_final_reads(now)),
             Phase::FinalReads { .. } => self.await_final_reads(now, out),
-            Phase::Comparing if self.rounds.is_some() => self.are_rounds_done().then(|| {
-                self.close_rounds(out);
-                Phase::Concluding
-            }),
-            Phase::Comparing => {
-                let result = self.replicas.as_ref()?.result()?;
-                self.seems_stuck |= !result["problem"].is_null();
-                out.push(Action::Note(Note::Replicas(result)));
-                Some(self.complete(now, out))
-            }
-            Phase::Concluding => {
-                (!self.repeat_unanswered(now, out)).then(|| self.complete(now, out))
-            }
-            Phase::Sampling { until } => (now >= until).then(|| {
+            Phase::Comparing => self.await_comparison(now, out),
+            Phase::Concluding => self.await_retries(now, out),
+            Phase::Sampling { until } if now >= until => {
                 out.push(Action::SampleStacks);
-                self.begin_stop(now, Ending::Completed, out)
-            }),
+                Some(self.begin_stop(now, Ending::Completed, out))
+            }
             Phase::Stopping { until, killing } => self.await_exits(now, until, killing, out),
-            Phase::Finished => None,
+            Phase::Running { .. }
+            | Phase::Closing
+            | Phase::Settling { .. }
+            | Phase::Sampling { .. }
+            | Phase::Finished => None,
         }
     }
 
@@ -382,40 +124,48 @@ impl Coordinator {
         }
 
         let may_begin = self.serves() || self.startup.is_early && self.have_all_answered();
-        may_begin.then(|| match &mut self.commands {
-            Some(commands) => {
-                commands.prepare(now, self.nodes.have_status());
-                Phase::Preparing
+        if !may_begin {
+            return None;
+        }
+        if self.workload.prepare(now, self.nodes.have_status()) {
+            return Some(Phase::Preparing);
+        }
+        Some(self.begin_workload(now, out))
+    }
+
+    fn await_preparation(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
+        if let Workload::Rounds(rounds) = &self.workload
+            && self.workload.has_goal()
+        {
+            if now < self.startup.until {
+                return None;
             }
-            None if self.rounds.is_some() => {
-                self.pursue(now, Some(Goal::Prepare));
-                Phase::Preparing
-            }
-            None => self.begin_workload(now, out),
-        })
+            let (limit, why) = (self.startup.limit, rounds.problem());
+            let why = format!("the cluster was not ready for commands within {limit:?}: {why}");
+            return Some(self.begin_stop(now, Ending::NeverServed(why), out));
+        }
+
+        if !self.workload.are_commands_idle(now) {
+            return None;
+        }
+        Some(self.begin_workload(now, out))
     }
 
     fn begin_workload(&mut self, now: Nanos, out: &mut Vec<Action>) -> Phase {
         out.push(Action::Note(Note::WorkloadBegan));
         // With `status`, the recovery can see directly whether each node answers and whether a slow
         // node is catching up. The fallbacks below are for systems without `status`.
-        let has_status = self.commands.is_none() && self.nodes.have_status();
+        let has_status = !self.workload.is_commands() && self.nodes.have_status();
         self.recovery.may_extend &= !has_status;
         self.health_probe.take_if(|_| has_status);
-        if !has_status && self.rounds.is_none() && !self.quirks.no_service_evidence {
+        if !has_status && !self.workload.is_rounds() && !self.quirks.no_service_evidence {
             self.clients.watch_nodes();
         }
 
-        self.faults.rejoining.is_blind = self.commands.is_some();
+        self.faults.rejoining.is_blind = self.workload.is_commands();
         self.faults.begin(now, &self.nodes);
         self.exits.plan.doomed.iter().for_each(|node| self.nodes.stay_down(node));
-        let is_directed = self.episode_runner.is_some();
-        match &mut self.commands {
-            Some(commands) => commands.drive(now, is_directed),
-            None => self.clients.begin(now),
-        }
-        self.clients.is_directed = is_directed || self.rounds.is_some();
-        self.pursue(now, Some(Goal::Work));
+        self.workload.begin(now, &mut self.clients, self.episode_runner.is_some());
         self.direct(now, out, EpisodeRunner::begin);
 
         let length = nanos(self.faults.plan.pace.length);
@@ -439,7 +189,7 @@ impl Coordinator {
     fn await_nodes(&mut self, now: Nanos, until: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
         let unsettled = self.nodes.unsettled();
         if unsettled.is_empty() {
-            self.pursue(now, Some(Goal::Close));
+            self.workload.pursue(now, Some(Goal::Close));
             let until = now.saturating_add(nanos(self.recovery.limit.max(limits::SETTLE_TIMEOUT)));
             return self.await_restoration(now, until, out).or(Some(Phase::Restoring { until }));
         }
@@ -458,11 +208,11 @@ impl Coordinator {
         out: &mut Vec<Action>,
     ) -> Option<Phase> {
         let is_restored = self.faults.operator.actions.is_idle()
-            && (self.are_rounds_done() || self.is_quorum_lost())
+            && (!self.workload.has_goal() || self.is_quorum_lost())
             && self.nodes.unsettled().is_empty();
         (is_restored || now >= until).then(|| {
             out.extend(self.faults.operator.actions.close().map(Note::Actions).map(Action::Note));
-            self.pursue(now, None);
+            self.workload.pursue(now, None);
             Phase::Recovering(self.begin_recovery(now, out))
         })
     }
@@ -484,7 +234,7 @@ impl Coordinator {
         }
 
         let wait = RecoveryWait::begin(now, &self.recovery, self.host_load.late_after, &self.nodes);
-        if let Some(commands) = &mut self.commands {
+        if let Workload::Commands(commands) = &mut self.workload {
             commands.healed(now, must_answer);
             return wait.without_clients();
         }
@@ -493,18 +243,18 @@ impl Coordinator {
     }
 
     fn await_progress(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
-        let (members, is_down, awaits_service) = match &self.commands {
-            Some(commands) => {
+        let (members, is_down, awaits_service) = match &self.workload {
+            Workload::Commands(commands) => {
                 let unready =
                     self.unready_nodes().into_iter().next().map(|(_, why)| (UnresponsiveNode, why));
                 let is_down = commands.service.is_down() || unready.is_some();
                 (unready, is_down, commands.await_service(now))
             }
-            None => (
+            Workload::Operations | Workload::Rounds(_) => (
                 self.faults.operator.membership_problem().map(|why| (Membership, why)),
                 self.clients.is_a_bound_node_missing(),
                 // Only fences follow the last heal.
-                self.rounds.is_none() && self.clients.await_service(now, &self.workload),
+                !self.workload.is_rounds() && self.clients.await_service(now, &self.generators),
             ),
         };
         let absences = self.nodes.absences();
@@ -522,9 +272,11 @@ impl Coordinator {
             return None;
         }
 
-        self.commands.iter_mut().for_each(|it| it.finish(now));
+        if let Workload::Commands(commands) = &mut self.workload {
+            commands.finish(now);
+        }
         let mut recovery = wait.end(now, &self.nodes, members, answers);
-        if self.commands.is_some()
+        if self.workload.is_commands()
             && recovery.failures == [UnresponsiveNode]
             && recovery.lagging.is_empty()
         {
@@ -542,12 +294,25 @@ impl Coordinator {
         Some(Phase::Draining)
     }
 
+    fn await_idle_clients(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
+        if !self.clients.is_idle() || !self.workload.are_commands_idle(now) {
+            return None;
+        }
+        // A retried command of the rounds could overwrite a difference, so it waits for the comparison.
+        if !self.workload.is_rounds() && self.retry_unanswered(now, out) {
+            return None;
+        }
+
+        let time = self.recovery.confirmation.map(|it| it.time()).unwrap_or_default();
+        Some(Phase::Settling { until: now.saturating_add(nanos(time.min(self.recovery.limit))) })
+    }
+
     /// Final reads expose a lost write even if no client has read its key since.
     fn begin_final_reads(&mut self, now: Nanos) -> Phase {
         self.clients.exclude(|node| self.nodes.has_failed(node));
         let within = self.recovery.durable_within.filter(|_| !self.is_quorum_lost());
         let confirm_until = within.map(|it| now.saturating_add(nanos(it)));
-        self.clients.finish(now, &self.workload, confirm_until);
+        self.clients.finish(now, &self.generators, confirm_until);
 
         let until = confirm_until.unwrap_or(now).saturating_add(nanos(limits::FINAL_READS));
         Phase::FinalReads { until, reserve: self.recovery.verification_time, ok: 0 }
@@ -581,32 +346,57 @@ impl Coordinator {
             return Some(self.read_each_node(now, until, out));
         }
 
-        self.clients.is_idle().then(|| match &mut self.replicas {
-            Some(replicas) => {
-                if !self.quirks.waits_without_quorum {
-                    let down = self.nodes.down();
-                    replicas
-                        .exclude(|node| down.contains(&node) && self.exits.crashed.contains(node));
-                    replicas.goes_on_without_node = true;
-                    replicas.has_quorum = !is_lost;
-                }
-                let hung = Vec::from_iter(
-                    self.nodes
-                        .ids
-                        .iter()
-                        .filter(|id| self.detector.as_ref().is_some_and(|it| it.is_hung(id))),
-                );
-                replicas.exclude(|node| self.nodes.has_failed(node) || hung.contains(&node));
-                replicas.begin(now, self.workload.replica_keys());
-                Phase::Comparing
+        if !self.clients.is_idle() {
+            return None;
+        }
+        Some(self.begin_comparison(now, out))
+    }
+
+    fn begin_comparison(&mut self, now: Nanos, out: &mut Vec<Action>) -> Phase {
+        let has_quorum = !self.is_quorum_lost();
+        let Some(replicas) = &mut self.replicas else {
+            if !self.workload.is_rounds() {
+                return self.complete(now, out);
             }
-            None if self.rounds.is_some() => {
-                self.clients.cancel_queued();
-                self.pursue(now, Some(Goal::Conclude));
-                Phase::Comparing
-            }
-            None => self.complete(now, out),
-        })
+            self.clients.cancel_queued();
+            self.workload.pursue(now, Some(Goal::Conclude));
+            return Phase::Comparing;
+        };
+
+        // A node that has crashed or hangs is already a finding. The others must still agree.
+        if !self.quirks.waits_without_quorum {
+            let down = self.nodes.down();
+            replicas.exclude(|node| down.contains(&node) && self.exits.crashed.contains(node));
+            replicas.goes_on_without_node = true;
+            replicas.has_quorum = has_quorum;
+        }
+        let is_hung = |node: &NodeId| self.detector.as_ref().is_some_and(|it| it.is_hung(node));
+        replicas.exclude(|node| self.nodes.has_failed(node) || is_hung(node));
+
+        replicas.begin(now, self.generators.replica_keys());
+        Phase::Comparing
+    }
+
+    fn await_comparison(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
+        if self.workload.has_goal() {
+            return None;
+        }
+        if self.workload.is_rounds() {
+            self.close_rounds(out);
+            return Some(Phase::Concluding);
+        }
+
+        let result = self.replicas.as_ref()?.result()?;
+        self.seems_stuck |= !result["problem"].is_null();
+        out.push(Action::Note(Note::Replicas(result)));
+        Some(self.complete(now, out))
+    }
+
+    fn await_retries(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
+        if self.retry_unanswered(now, out) {
+            return None;
+        }
+        Some(self.complete(now, out))
     }
 
     /// So far, any node could serve a final read, which hides a replica that never converges.
@@ -615,7 +405,7 @@ impl Coordinator {
         let is_membership_unsettled = self.faults.operator.membership_problem().is_some();
         self.clients.exclude(|node| is_membership_unsettled || self.nodes.has_failed(node));
         let parts = std::mem::take(&mut self.recovery.read_at_each_node);
-        self.clients.read_each_node(now, &parts, &mut self.workload, out);
+        self.clients.read_each_node(now, &parts, &mut self.generators, out);
 
         let until = until.max(now.saturating_add(nanos(limits::FINAL_READS)));
         Phase::FinalReads { until, reserve: self.recovery.verification_time, ok: self.totals().ok }
@@ -699,7 +489,9 @@ impl Coordinator {
         self.note_silences(out);
 
         let orderly = ending == Ending::Completed;
-        self.commands.iter().for_each(|it| it.note_results(out));
+        if let Workload::Commands(commands) = &self.workload {
+            commands.note_results(out);
+        }
         let support = self.support.as_ref().filter(|_| orderly);
         out.extend(support.and_then(Support::untested).map(|f| Action::Note(Note::Untested(f))));
         self.ending = support.and_then(|it| it.error(true)).map_or(ending, Ending::Unsupported);

@@ -291,10 +291,10 @@ impl Plan {
                     || self.commands.is_some()
                     || self.rounds.is_some(),
             )
-            + usize::from(self.has_roll_call())
+            + usize::from(self.has_health_probe())
     }
 
-    pub(super) fn has_roll_call(&self) -> bool {
+    pub(super) fn has_health_probe(&self) -> bool {
         !self.quirks.no_silences && (self.rounds.is_some() || self.clients.has_local_reads)
     }
 

@@ -7,21 +7,19 @@ use workloads::generator::{Drawn, Generators};
 use workloads::{Operation, random::Draw};
 
 use crate::coordinator::compare::replicas::Versioned;
-use crate::coordinator::compare::rounds::Rounds;
 use crate::coordinator::event::{Action, Nanos};
 use crate::coordinator::faults::Faults;
 use crate::coordinator::nodes::Nodes;
+use crate::coordinator::workload::Workload;
 use crate::coordinator::workload::clients::Clients;
-use crate::coordinator::workload::commands::Scheduler;
 
 pub struct Cluster<'a> {
     pub now: Nanos,
     pub faults: &'a mut Faults,
     pub nodes: &'a Nodes,
     pub clients: &'a mut Clients,
-    pub workload: &'a mut Generators,
-    pub commands: Option<&'a mut Scheduler>,
-    pub rounds: Option<&'a mut Rounds>,
+    pub workload: &'a mut Workload,
+    pub generators: &'a mut Generators,
     pub versioned: Option<&'a mut Versioned>,
     pub out: &'a mut Vec<Action>,
 }
@@ -29,32 +27,37 @@ pub struct Cluster<'a> {
 impl Cluster<'_> {
     /// The kinds of operation, or the names of the commands.
     pub fn kinds(&self) -> Vec<String> {
-        let kinds = (0..self.workload.count()).flat_map(|client| self.workload.kinds(client));
-        match (&self.commands, &self.rounds) {
-            (Some(commands), _) => commands.startable(),
-            (_, Some(rounds)) => rounds.plan.api.groups().into_iter().map(str::to_owned).collect(),
-            (None, None) => kinds.map(|it| (*it).to_owned()).collect(),
+        let kinds = (0..self.generators.count()).flat_map(|client| self.generators.kinds(client));
+        match &*self.workload {
+            Workload::Operations => kinds.map(|it| (*it).to_owned()).collect(),
+            Workload::Commands(commands) => commands.startable(),
+            Workload::Rounds(rounds) => {
+                rounds.plan.api.groups().into_iter().map(str::to_owned).collect()
+            }
         }
     }
 
     /// The number of operations that have not completed.
     pub fn pending(&self) -> usize {
-        if let Some(rounds) = &self.rounds {
-            return rounds.is_busy(self.now).into();
+        match &*self.workload {
+            Workload::Operations => self.clients.pending(),
+            Workload::Commands(commands) => commands.pending(),
+            Workload::Rounds(rounds) => rounds.is_busy(self.now).into(),
         }
-        self.commands.as_ref().map_or_else(|| self.clients.pending(), |it| it.pending())
     }
 
     /// Invokes the workload's next operation, or a read, if a client is idle.
     pub fn send_next(&mut self, node: Option<&NodeId>, is_read: bool) {
-        // Rounds read the state by themselves.
-        if self.rounds.is_some() {
-            return;
+        match self.workload {
+            Workload::Operations => {}
+            Workload::Commands(commands) => {
+                commands.direct(self.now, None, self.out);
+                return;
+            }
+            // Rounds read the state by themselves.
+            Workload::Rounds(_) => return,
         }
-        if let Some(commands) = &mut self.commands {
-            commands.direct(self.now, None, self.out);
-            return;
-        }
+
         let next = |workload: &mut Generators, client| {
             Some(Drawn::wanted(if is_read {
                 workload.quiet(client)
@@ -62,17 +65,17 @@ impl Cluster<'_> {
                 workload.next(client)
             }))
         };
-        self.clients.direct(self.now, node, self.workload, next, self.out);
+        self.clients.direct(self.now, node, self.generators, next, self.out);
     }
 
     /// Invokes an operation of this kind on the object of `near`, or one that prepares it.
     pub fn send(&mut self, kind: &str, node: &NodeId, near: Option<&Operation>) -> Option<Drawn> {
         let operation = Operation { f: "", key: None, value: kind.into() };
-        if let Some(rounds) = &mut self.rounds {
+        if let Workload::Rounds(rounds) = self.workload {
             rounds.request(self.now, kind, false);
             return Some(Drawn::wanted(operation));
         }
-        if let Some(commands) = &mut self.commands {
+        if let Workload::Commands(commands) = self.workload {
             return commands
                 .direct(self.now, Some(kind), self.out)
                 .then(|| Drawn::wanted(operation));
@@ -81,7 +84,7 @@ impl Cluster<'_> {
             let has_kind = workload.kinds(client).contains(&kind);
             has_kind.then(|| workload.draw(client, kind, near)).flatten()
         };
-        self.clients.direct(self.now, Some(node), self.workload, draw, self.out)
+        self.clients.direct(self.now, Some(node), self.generators, draw, self.out)
     }
 
     /// Whether no fault is in force, and all nodes are members that pass their health checks.
@@ -92,7 +95,7 @@ impl Cluster<'_> {
     /// Whether the nodes' states are being compared.
     pub fn is_comparing(&self) -> bool {
         self.versioned.as_ref().is_some_and(|it| it.is_requested)
-            || self.rounds.as_ref().is_some_and(|it| it.is_busy(self.now))
+            || matches!(&*self.workload, Workload::Rounds(it) if it.is_busy(self.now))
     }
 
     pub fn leader(&self) -> Option<NodeId> {

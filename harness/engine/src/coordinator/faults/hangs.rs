@@ -1,4 +1,8 @@
-//! Which silences the faults explain, and which faults would cure a hang before it is judged.
+//! Keeps the nemesis from causing a false hang, and from hiding a real one.
+//!
+//! A timeout during a fault is no evidence, so the failure detector is told which nodes the active
+//! faults may silence. And a restart would cure a deadlock before it is proven, so random faults that
+//! can restart a process wait while some node may hang. Scripted faults never wait.
 
 use cluster::nemesis::impact::NodeSet;
 use cluster::nemesis::kinds::stall;
@@ -24,12 +28,14 @@ impl ActiveFault {
 }
 
 impl Faults {
+    /// The timeouts that the active faults explain.
     pub fn disturbance(&self, nodes: &Nodes) -> Disturbance {
-        let is_restored =
-            !self.operator.actions.owes_undo() && self.operator.membership_problem().is_none();
+        let mut all = Disturbance::default();
+
         // Nothing says which node an unfinished change has removed.
-        let mut all =
-            Disturbance { nodes: if is_restored { 0 } else { NodeSet::MAX }, is_general: false };
+        if self.operator.actions.owes_undo() || self.operator.membership_problem().is_some() {
+            all.nodes = NodeSet::MAX;
+        }
 
         for fault in self.active.values() {
             if disturbs(fault) || !fault.links.is_empty() || stall::is_stall(fault.kind) {
@@ -45,7 +51,7 @@ impl Faults {
         for (at, node) in nodes.iter().enumerate().filter(|(_, it)| !it.has_completed) {
             let is_faulty = node.is_damaged() || nodes.byzantine.contains(&node.id);
             if node.paused && self.is_closed {
-                // The rounds test whether a read needs the other nodes.
+                // The workload `api` has paused it, to test whether a read needs the other nodes.
                 all.nodes = NodeSet::MAX;
             } else if node.process != Process::Running || node.paused || is_faulty {
                 all.nodes |= 1 << at;
@@ -62,7 +68,7 @@ impl Faults {
     }
 
     /// Whether a due restart must wait until the health probe has reached every node.
-    pub(super) fn awaits_roll_call(&mut self, pending: &PendingFault, now: Nanos) -> bool {
+    pub(super) fn awaits_health_probe(&mut self, pending: &PendingFault, now: Nanos) -> bool {
         if !self.is_drawn_restart(pending) || !pending.is_independent() {
             return false;
         }

@@ -1,4 +1,10 @@
-//! Decides what the exit of a node means: a fault's effect, a restart, a start error or a finding.
+//! Decides whether the exit of a node is a finding.
+//!
+//! Many exits are not: the nemesis killed the node, it refused to run on a disk that a fault had
+//! damaged, an operator removed it, or its system file allows the exit. `Coordinator::exited` tries
+//! these explanations in order. None of them excuses a memory fault such as a nil dereference, because
+//! no program stops that way on purpose. An exit before the cluster has served is a mistake in the
+//! setup, and ends the run without a verdict.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +19,7 @@ use crate::coordinator::Coordinator;
 use crate::coordinator::ExitPlan;
 use crate::coordinator::event::{Action, Culprit, Ending, Nanos, Note};
 use crate::coordinator::phases::Phase;
+use crate::coordinator::workload::Workload;
 
 /// The exits of a container that are no failure.
 #[derive(Clone, Copy, Debug, Default)]
@@ -61,19 +68,22 @@ impl ExitRule {
         nodes.iter().filter_map(rule).collect()
     }
 
+    /// Whether the container's restart policy covers this exit.
     fn restarts(self, status: ExitStatus, is_startup: bool) -> bool {
+        let Some(policy) = self.restart else { return false };
+        if !is_startup {
+            return self.may_exit;
+        }
+
         let has_failed = status != ExitStatus::Code { code: 0 };
-        (is_startup || self.may_exit)
-            && self
-                .restart
-                .is_some_and(|it| has_failed || it == RestartPolicy::Always || !is_startup)
+        has_failed || policy == RestartPolicy::Always
     }
 }
 
 impl Coordinator {
     /// A node that has been ready and crashes under a test command is not misconfigured.
     fn is_startup(&self) -> bool {
-        let is_tested = self.commands.as_ref().is_some_and(|it| it.has_begun());
+        let is_tested = matches!(&self.workload, Workload::Commands(it) if it.has_begun());
         matches!(self.phase, Phase::Starting { .. })
             || matches!(self.phase, Phase::Preparing) && !is_tested
     }
@@ -100,9 +110,10 @@ impl Coordinator {
             Some("it aborted after a fault hit another process of its node")
         } else if self.is_startup() {
             Some("it aborted before the cluster served")
+        } else if may_exit || self.exits.transient.is_in(log) {
+            Some("the system file allows the exit")
         } else {
-            (may_exit || self.exits.transient.is_in(log))
-                .then_some("the system file allows the exit")
+            None
         }
     }
 
@@ -130,6 +141,15 @@ impl Coordinator {
         self.stop(now, ending, out);
     }
 
+    /// Starts a node again, unless a fault holds it down or the run is ending.
+    fn restart_after_exit(&mut self, node: &NodeId, out: &mut Vec<Action>) {
+        if !self.is_stopping() {
+            self.nodes.start_if_free(node, out);
+        }
+    }
+
+    /// `by_us` says that the harness sent the signal. `excuse` is the driver's reason to blame the
+    /// host, such as a full disk, and `culprit` is what a node's supervisor has reported.
     #[expect(clippy::too_many_arguments, reason = "the parts of one event, and the context")]
     pub(crate) fn exited(
         &mut self,
@@ -149,22 +169,19 @@ impl Coordinator {
 
         if by_us {
             self.faults.killed(&node, &killed_by, &status.to_string(), now, out);
-            if !matches!(self.phase, Phase::Stopping { .. }) {
-                // The fault may have been healed before the process exited.
-                self.nodes.start_if_free(&node, out);
-            }
-            return;
+            // The fault may have been healed before the process exited.
+            return self.restart_after_exit(&node, out);
         }
 
         let is_memory_fault = !self.nodes.byzantine.contains(&node)
             && crash_log::is_memory_fault(status, &log_tail, self.nodes.has_corrupt_files(&node));
+
+        // A node may refuse to run on a failing disk, or with a corrupt file.
         if let Some(fault) = self.nodes.stopped_by_storage(&node, incarnation, out) {
             let evidence =
                 FaultEvidence::Refused { refused_by: node.clone(), exit: status.to_string() };
             self.faults.evidence(fault, now, &evidence, out);
-            if !matches!(self.phase, Phase::Stopping { .. }) {
-                self.nodes.start_if_free(&node, out);
-            }
+            self.restart_after_exit(&node, out);
             if is_memory_fault {
                 // An ENOSPC in the node's log does not excuse the exit: it may be injected.
                 let (status, excuse) = (status.to_string(), None);
@@ -185,7 +202,9 @@ impl Coordinator {
                     let note = format!(
                         "{node} signalled setup_complete and exited with 0, so it was taken for a setup job and not restarted"
                     );
-                    self.commands.iter_mut().for_each(|it| it.note(note.clone()));
+                    if let Workload::Commands(commands) = &mut self.workload {
+                        commands.note(note);
+                    }
                 }
                 return self.nodes.complete(&node);
             }
@@ -200,12 +219,14 @@ impl Coordinator {
             Some(Culprit::Completed) | None => status.to_string(),
         };
 
+        // A member may exit when it is removed from the cluster.
         if let Some(rejoin) = &mut self.faults.operator.rejoin
             && rejoin.expects_exit(now, &node, status, &log_tail)
         {
             return self.nodes.retire(&node, out);
         }
 
+        // So may the target of an operator's action, if it exits cleanly.
         if let (ExitStatus::Code { code }, None) = (status, &excuse)
             && !is_memory_fault
             && (code == 0 || !crash_log::shows_defect(&log_tail))
@@ -214,31 +235,31 @@ impl Coordinator {
             return self.nodes.retire(&node, out);
         }
 
+        // The system file may call the error transient, and a node that has lost its data may refuse
+        // to rejoin.
         let lost_data = &mut self.faults.restarts.lost_data;
         if excuse.is_none()
             && (self.exits.transient.excuses(&node, incarnation, status, &log_tail)
                 || !is_memory_fault && lost_data.refuses(&node, incarnation, &described, now, out))
         {
-            if !self.is_stopping() {
-                self.nodes.start_if_free(&node, out);
-            }
-            return;
+            return self.restart_after_exit(&node, out);
         }
 
+        // A container may rely on its restart policy, for example until its dependencies are up.
         if excuse.is_none()
             && !is_memory_fault
             && rule.is_some_and(|it| it.restarts(status, is_startup))
         {
             if is_startup && is_preparing {
-                self.commands.iter_mut().for_each(|it| it.postpone());
+                if let Workload::Commands(commands) = &mut self.workload {
+                    commands.postpone();
+                }
                 self.phase = Phase::Starting { until: now.max(self.startup.until) };
             }
-            if !self.is_stopping() {
-                self.nodes.start_if_free(&node, out);
-            }
-            return;
+            return self.restart_after_exit(&node, out);
         }
 
+        // The node has crashed. If its state is not durable, a restart would look like data loss.
         self.faults.restarts.crashed(&node);
         if !self.exits.plan.durable {
             self.nodes.stay_down(&node);
@@ -252,20 +273,11 @@ impl Coordinator {
         if is_startup {
             let is_one_shot =
                 status == ExitStatus::Code { code: 0 } && rule.is_some_and(|it| !it.is_job);
-            let hint = if is_one_shot { " (if it is meant to end, list it in `jobs`)" } else { "" };
-            let ending = match excuse {
-                Some(excuse) => Ending::HarnessFailed(format!(
-                    "node {node} ended ({described}) before it ever served: {excuse}"
-                )),
-                None => Ending::NeverServed(format!(
-                    "node {node} ended ({described}) before it ever served{hint}; {}",
-                    end_of_log(&log_tail)
-                )),
-            };
-            self.stop(now, ending, out);
-            return;
+            let ending = ended_at_startup(&node, &described, excuse, is_one_shot, &log_tail);
+            return self.stop(now, ending, out);
         }
 
+        // A Byzantine node may do anything.
         if excuse.is_none() && self.nodes.byzantine.contains(&node) {
             if !self.is_stopping() {
                 self.nodes.revive(&node, out);
@@ -286,6 +298,22 @@ impl Coordinator {
             self.stop(now, Ending::Completed, out);
         }
     }
+}
+
+fn ended_at_startup(
+    node: &NodeId,
+    status: &str,
+    excuse: Option<String>,
+    is_one_shot: bool,
+    log_tail: &[String],
+) -> Ending {
+    let what = format!("node {node} ended ({status}) before it ever served");
+    if let Some(excuse) = excuse {
+        return Ending::HarnessFailed(format!("{what}: {excuse}"));
+    }
+
+    let hint = if is_one_shot { " (if it is meant to end, list it in `jobs`)" } else { "" };
+    Ending::NeverServed(format!("{what}{hint}; {}", end_of_log(log_tail)))
 }
 
 /// The tail of a node's log, as the last clause of an error message.

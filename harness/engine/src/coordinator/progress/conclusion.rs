@@ -1,4 +1,7 @@
-//! Asks silent nodes again, during the faults and after the last heal, and records what stays unanswered.
+//! Connects the failure detector to the rest of the coordinator.
+//!
+//! The detector only observes. These steps act on it: they probe slow nodes during the faults, retry
+//! unanswered requests after the last heal, and pass what stays unanswered to the judge.
 
 use cluster::manifest::{FinalState, Silences};
 use protocol::NodeId;
@@ -7,39 +10,46 @@ use crate::coordinator::Coordinator;
 use crate::coordinator::event::{Action, Nanos, Note};
 
 impl Coordinator {
-    /// Asks a doubtful node for a local read. Returns a node for whose answer restarts must wait.
+    /// Asks a slow node for a local read. Returns a node for whose answer restarts must wait.
     pub(crate) fn probe_nodes(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<NodeId> {
-        let detector = self.detector.as_ref().filter(|_| !self.is_stopping())?;
+        if self.is_stopping() {
+            return None;
+        }
+        let detector = self.detector.as_ref()?;
+
         let can_ask =
             self.is_under_faults() && self.health_probe.as_ref().is_some_and(|it| it.can_ask());
-        let doubtful = detector.doubtful().filter(|_| can_ask);
+        let slow = if can_ask { detector.slow_node() } else { None };
 
         // Before a restart, every node must show that it does not hang.
-        let due_at = self.faults.restart_due_at;
-        let unheard = detector.unheard(due_at.unwrap_or(now));
-        let unheard = unheard.filter(|_| can_ask && !self.quirks.unasked_restarts);
+        let restart_due_at = self.faults.restart_due_at;
+        let unheard = if can_ask && !self.quirks.unasked_restarts {
+            detector.unheard(restart_due_at.unwrap_or(now))
+        } else {
+            None
+        };
         self.faults.has_unheard_node = unheard.is_some();
 
         if let Some(health_probe) = &mut self.health_probe {
-            health_probe.advance(now, doubtful, due_at.and(unheard), out);
+            health_probe.advance(now, slow, restart_due_at.and(unheard), out);
         }
-        detector.suspect(now).or(doubtful).cloned()
+        detector.suspect(now).or(slow).cloned()
     }
 
-    /// Sends the next repeat if it is due. Returns whether the run must wait for an answer.
-    pub(crate) fn repeat_unanswered(&mut self, now: Nanos, out: &mut Vec<Action>) -> bool {
+    /// Sends the next retry if it is due. Returns whether the run must wait for an answer.
+    pub(crate) fn retry_unanswered(&mut self, now: Nanos, out: &mut Vec<Action>) -> bool {
         let Some(detector) = &mut self.detector else { return false };
         while self.clients.pending() == 0
-            && let Some(repeat) = detector.repeat(now)
+            && let Some(retry) = detector.retry(now)
         {
-            self.clients.repeat(now, &repeat, &mut self.workload, out);
+            self.clients.retry_unanswered(now, &retry, &mut self.generators, out);
         }
-        self.clients.pending() > 0 || detector.repeat_at().is_some()
+        self.clients.pending() > 0 || detector.retry_at().is_some()
     }
 
-    /// Ends the rounds, so that a repeated command cannot change their results.
+    /// Ends the rounds, so that a retried command cannot change their results.
     pub(crate) fn close_rounds(&mut self, out: &mut Vec<Action>) {
-        if let Some(mut rounds) = self.rounds.take() {
+        if let Some(mut rounds) = self.workload.take_rounds() {
             let results = rounds.results();
             self.seems_stuck |=
                 matches!(results.end, Some(FinalState::Lagging { .. } | FinalState::Unread(_)));
@@ -54,6 +64,7 @@ impl Coordinator {
         has_crash && self.recovery.quorum.as_ref().is_some_and(|it| it.is_lost(&down))
     }
 
+    /// Whether to record the nodes' stacks, which only the tracer can.
     pub(crate) fn needs_stacks(&self) -> bool {
         let Some(detector) = self.detector.as_ref().filter(|_| self.is_deterministic) else {
             return false;

@@ -1,10 +1,17 @@
-//! The account of silence: since when each node, and each kind of request to it, has gone unanswered.
+//! A failure detector for hangs: it follows every request, and notes which nodes stop answering.
 //!
-//! A request that times out is a *miss*, and a refusal is an answer. A miss is *unexplained* if no
-//! fault can have caused it. Unexplained misses make kills wait, because a restart would cure a hang.
-//! After the last heal they are repeated, until they are answered or overdue.
+//! Clients fail over, so a hung node need not show in the history, and the nemesis's next kill would
+//! cure it unnoticed. A timeout proves little, though: a partition or an election causes many. So
+//! only an *unexplained* timeout counts, which no fault can have caused. A refusal is an answer.
+//!
+//! This file records requests, answers and timeouts. [`suspects`] decides what follows from them:
+//! restarts wait for a node that may hang, and after the last heal its requests are retried until
+//! they are answered or overdue. The judge gets the result as [`Silence`]s.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+mod node;
+mod suspects;
+
+use std::collections::{BTreeMap, VecDeque};
 
 use cluster::manifest::{Silence, operation_kind};
 use cluster::nemesis::impact::{NodeSet, members};
@@ -21,58 +28,35 @@ use crate::coordinator::event::{Action, ClientIndex, Event, Invoke, Nanos, Repor
 use crate::coordinator::limits;
 use crate::coordinator::nodes::Nodes;
 use crate::coordinator::plan::Plan;
+use node::{Grace, NodeState, Scope, Unanswered};
+pub use suspects::{Retry, WaitLimit};
 
 const SECOND: Nanos = 1_000_000_000;
 /// The kind of `status` and of reads of a node's own state. They need no peer.
 const LOCAL: &str = "local read";
-/// A request that ends sooner is no miss, whatever the timeout.
+/// A request that ends sooner has not timed out, whatever `--op-timeout` says.
 const TIMEOUT_MIN: Nanos = SECOND / 2;
-/// Local reads and health checks have their own timeouts. One that fails after this long is a miss.
+/// Local reads and health checks have their own timeouts. One that fails after this long counts.
 const SLOW_POLL: Nanos = 3 * SECOND / 2;
-/// A node is doubtful once it has owed an answer for this long, in virtual and in real time.
+/// A node is slow once it has owed an answer for this long, in virtual and in real time.
 const PROBE_AFTER: Nanos = SECOND / 10;
 const REAL_TIME_PROBE_AFTER: Nanos = SECOND / 2;
-/// An election may still explain a miss this long after a fault.
-const AFTERMATH: Nanos = 10 * SECOND;
-/// Kills stop waiting if no further miss follows within this time and a timeout.
-const SUSPICION: Nanos = 10 * SECOND;
+/// An election may still explain a timeout this long after a fault.
+const SETTLING_TIME: Nanos = 10 * SECOND;
 /// Without a fault, clients are answered by this many nodes in turn only if backups answer too.
 const TURNS_MIN: u32 = 4;
-/// A silence is overdue only after this many unexplained misses, one after the other.
-const MISSES_MIN: u32 = 3;
-/// The limit on repeats in a row that reach another node or have another kind, and on all repeats.
-const VAIN_REPEATS_MAX: u32 = 20;
-const REPEATS_MAX: u32 = 1_000;
-/// The latest misses whose late replies are recognised.
-const MISSES_KEPT: usize = 256;
+/// A silence is overdue only after this many unexplained timeouts, one after the other.
+const TIMEOUTS_MIN: u32 = 3;
+/// Late replies are recognised for this many of the latest requests that timed out.
+const TIMED_OUT_KEPT: usize = 256;
 
-/// What faults can explain now.
+/// The timeouts that the current faults explain.
 #[derive(Clone, Copy, Default)]
 pub struct Disturbance {
     /// The nodes that may leave any request unanswered.
     pub nodes: NodeSet,
     /// Whether every node may leave a request unanswered that needs its peers.
     pub is_general: bool,
-}
-
-/// How long a comparison of replicas may wait beyond its own limit.
-#[derive(Clone, Default)]
-pub struct WaitLimit {
-    /// The nodes that are silent, and not yet overdue.
-    pub awaited: Vec<NodeId>,
-    /// The limit for a node that catches up.
-    pub longest: Nanos,
-    /// Whether time is virtual, so that a wait without a sign of progress costs little.
-    pub is_cheap: bool,
-}
-
-/// A request to send again.
-pub struct Retry {
-    pub node: NodeId,
-    /// `None` if any kind will do.
-    pub kind: Option<&'static str>,
-    /// In the workload `api`, whose commands need no fresh values: the one that was missed.
-    pub command: Option<Operation>,
 }
 
 #[derive(Clone)]
@@ -85,77 +69,18 @@ struct Request {
     command: Option<Operation>,
 }
 
-/// The misses since the last answer.
-#[derive(Default)]
-struct Unanswered {
-    /// Present from the first unexplained miss on.
-    silence: Option<Silence>,
-    /// The unexplained misses that followed each other, their kinds, and the end of the last.
-    misses: u32,
-    kinds: BTreeSet<&'static str>,
-    missed_at: Nanos,
-    command: Option<Operation>,
-    /// Whether only other commands of its kind were answered since.
-    is_owed: bool,
-    repeats: u32,
-    vain_repeats: u32,
-    repeat_at: Nanos,
-}
-
-#[derive(Default)]
-struct NodeState {
-    /// The kinds that it has served, in any incarnation.
-    served: BTreeSet<&'static str>,
-    /// The kinds whose latest answer since the last heal was a refusal that named no leader.
-    refused: BTreeSet<&'static str>,
-    /// Whether this incarnation has served a request.
-    has_started: bool,
-    disturbed_at: Option<Nanos>,
-    polled_at: Nanos,
-    /// The first request since its last answer, and whether it has had the time to answer.
-    owes_since: Option<Nanos>,
-    is_doubtful: bool,
-    /// When it last answered, or refused a connection.
-    heard_at: Nanos,
-    /// When a local read was sent that it has left unanswered for too long, with no fault on it.
-    ignored_at: Option<Nanos>,
-    /// By kind. The gap of the whole node has none.
-    gaps: BTreeMap<Option<&'static str>, Unanswered>,
-}
-
-impl NodeState {
-    fn doubtful_at(&self, grace: Grace) -> Option<Nanos> {
-        let since = self.owes_since?.max(self.disturbed_at.unwrap_or(0));
-        Some(since.saturating_add(self.grace(grace)))
-    }
-
-    fn grace(&self, grace: Grace) -> Nanos {
-        if self.has_started { grace.running } else { grace.starting }
-    }
-
-    fn clear_doubt(&mut self, now: Nanos) {
-        (self.owes_since, self.is_doubtful) = (None, false);
-        (self.heard_at, self.ignored_at) = (now, None);
-    }
-}
-
-/// How long a node may take to answer before restarts wait for it.
-#[derive(Clone, Copy)]
-struct Grace {
-    running: Nanos,
-    /// A node may hang before its first answer, so it gets only the time of the cluster's first start.
-    starting: Nanos,
-}
-
 pub struct FailureDetector {
     ids: Vec<NodeId>,
     nodes: Vec<NodeState>,
+    /// The kinds of operation that block by design: `model.blocking`.
     blocking: Vec<String>,
+    /// Whether the workload is `api`, whose requests are the user's command templates.
     is_api: bool,
+    /// Whether a node must answer local reads if another does. False in the replay of an old run.
     owes_local_reads: bool,
     grace: Grace,
     /// False in the replay of an old run.
-    doubts_starting_nodes: bool,
+    probes_starting_nodes: bool,
     is_virtual: bool,
     /// A request that takes this long has timed out.
     timeout: Nanos,
@@ -167,7 +92,7 @@ pub struct FailureDetector {
     /// The latest operation of each client, and its request in flight.
     operations: BTreeMap<ClientIndex, (&'static str, Option<Operation>)>,
     in_flight: BTreeMap<ClientIndex, Request>,
-    missed: VecDeque<Request>,
+    timed_out: VecDeque<Request>,
 
     disturbance: Disturbance,
     disturbed_at: Option<Nanos>,
@@ -183,7 +108,7 @@ pub struct FailureDetector {
     answered_at: Nanos,
     /// The changes of that node since the last fault, up to [`TURNS_MIN`].
     turns: u32,
-    repeats: u32,
+    retries: u32,
     /// The overdue silences of whole nodes. No later answer makes up for one.
     hung: Vec<Silence>,
     /// See [`cluster::manifest::Silences::timeouts`].
@@ -191,11 +116,18 @@ pub struct FailureDetector {
 }
 
 impl FailureDetector {
-    /// `None` for a replay of a run that kept no account.
+    /// `None` for the replay of a run that predates the detector.
     pub fn new(plan: &Plan) -> Option<FailureDetector> {
+        if plan.quirks.no_silences {
+            return None;
+        }
+
         // A client program's own timeout may expire a little earlier.
         let timeout = nanos(plan.clients.op_timeout).max(TIMEOUT_MIN) / 10 * 9;
-        (!plan.quirks.no_silences).then(|| FailureDetector {
+        let own_timeout_min =
+            if plan.quirks.own_timeouts { timeout } else { timeout.min(TIMEOUT_MIN) };
+
+        Some(FailureDetector {
             ids: plan.nodes.clone(),
             nodes: plan.nodes.iter().map(|_| NodeState::default()).collect(),
             blocking: plan.recovery.blocking.clone(),
@@ -206,17 +138,13 @@ impl FailureDetector {
                 running: if plan.is_deterministic { PROBE_AFTER } else { REAL_TIME_PROBE_AFTER },
                 starting: Nanos::MAX,
             },
-            doubts_starting_nodes: !plan.quirks.unasked_restarts,
+            probes_starting_nodes: !plan.quirks.unasked_restarts,
             timeout,
-            own_timeout_min: if plan.quirks.own_timeouts {
-                timeout
-            } else {
-                timeout.min(TIMEOUT_MIN)
-            },
+            own_timeout_min,
             longest: nanos(plan.recovery.longest_wait()),
             operations: BTreeMap::new(),
             in_flight: BTreeMap::new(),
-            missed: VecDeque::new(),
+            timed_out: VecDeque::new(),
             disturbance: Disturbance::default(),
             disturbed_at: None,
             first_asked_at: None,
@@ -226,14 +154,14 @@ impl FailureDetector {
             answerer: None,
             answered_at: 0,
             turns: 0,
-            repeats: 0,
+            retries: 0,
             hung: Vec::new(),
             timeouts: BTreeMap::new(),
         })
     }
 
     fn index(&self, node: &NodeId) -> Option<usize> {
-        self.ids.iter().position(|it| it == node)
+        self.ids.iter().position(|id| id == node)
     }
 
     /// Notes the requests among these actions, and the faults that are in force after them.
@@ -241,151 +169,144 @@ impl FailureDetector {
         self.disturbance = disturbance;
         for action in actions {
             match action {
-                Action::Invoke(Invoke { client, f, key, value, .. }) => {
-                    if self.first_asked_at.is_none() && self.doubts_starting_nodes {
-                        self.grace.starting = now.max(self.grace.running);
-                    }
-                    self.first_asked_at.get_or_insert(now);
-                    let command = || Operation { f, key: key.clone(), value: value.clone() };
-                    self.operations
-                        .insert(*client, (operation_kind(f, value), self.is_api.then(command)));
-                }
+                Action::Invoke(invoke) => self.invoked(now, invoke),
                 Action::Attempt { client, node, msg_id, .. } => {
-                    let local = (*msg_id >= limits::FIRST_LOCAL_READ_ID).then_some((LOCAL, None));
-                    let asked = local.or_else(|| self.operations.get(client).cloned());
-                    if let Some(((kind, command), node)) = asked.zip(self.index(node)) {
-                        let (client, msg_id) = (*client, *msg_id);
-                        self.nodes[node].owes_since.get_or_insert(now);
-                        self.in_flight.insert(
-                            client,
-                            Request { client, msg_id, node, kind, sent_at: now, command },
-                        );
-                    }
+                    self.sent(now, *client, node, *msg_id);
                 }
                 _ => {}
             }
         }
     }
 
+    fn invoked(&mut self, now: Nanos, Invoke { client, f, key, value, .. }: &Invoke) {
+        // Clients begin once the cluster serves, so this is the duration of its first start.
+        if self.first_asked_at.is_none() && self.probes_starting_nodes {
+            self.grace.starting = now.max(self.grace.running);
+        }
+        self.first_asked_at.get_or_insert(now);
+
+        let command = self.is_api.then(|| Operation { f, key: key.clone(), value: value.clone() });
+        self.operations.insert(*client, (operation_kind(f, value), command));
+    }
+
+    fn sent(&mut self, now: Nanos, client: ClientIndex, node: &NodeId, msg_id: u64) {
+        let Some(node) = self.index(node) else { return };
+        let (kind, command) = if msg_id >= limits::FIRST_LOCAL_READ_ID {
+            (LOCAL, None)
+        } else if let Some(operation) = self.operations.get(&client) {
+            operation.clone()
+        } else {
+            return;
+        };
+
+        self.nodes[node].asked_at.get_or_insert(now);
+        self.in_flight
+            .insert(client, Request { client, msg_id, node, kind, sent_at: now, command });
+    }
+
     /// Notes an answer, a timeout or an exit.
     pub fn observe(&mut self, now: Nanos, event: &Event, nodes: &Nodes) {
+        self.pass_time(now);
+
+        match event {
+            Event::Answered { client, msg_id, reply } => {
+                let Some(request) = self.take(*client, *msg_id) else { return };
+                let error = error_of(reply);
+                if error.is_some_and(|code| self.is_clients_timeout(now, &request, code, nodes)) {
+                    return self.time_out(now, request);
+                }
+
+                self.nodes[request.node].answered(now, request.kind, error.is_none());
+                self.count_turn(now, &request);
+                self.note_refusal(&request, reply);
+            }
+            Event::AttemptEnded { client, msg_id, .. } => {
+                let Some(request) = self.take(*client, *msg_id) else { return };
+                let is_local = request.kind == LOCAL;
+                let timeout = if is_local { self.timeout.min(SLOW_POLL) } else { self.timeout };
+                if now - request.sent_at >= timeout {
+                    self.time_out(now, request);
+                } else if is_local {
+                    // The connection was refused or reset, which a hung node does not do.
+                    self.nodes[request.node].heard(now);
+                }
+            }
+            Event::AnsweredLate { client, msg_id, reply } if error_of(reply) != Some(TIMEOUT) => {
+                let is_own = |it: &&Request| (it.client, it.msg_id) == (*client, *msg_id);
+                if let Some(request) = self.timed_out.iter().rfind(is_own) {
+                    self.nodes[request.node].answered(now, request.kind, false);
+                }
+            }
+            Event::Polled { node, report, .. } => self.polled(now, node, report),
+            Event::Exited { node, .. } => {
+                if let Some(at) = self.index(node) {
+                    self.nodes[at].exited(now);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Updates what changes by the mere passing of time.
+    fn pass_time(&mut self, now: Nanos) {
         for at in members(self.disturbance.nodes & ((1 << self.nodes.len()) - 1)) {
             self.nodes[at].disturbed_at = Some(now);
         }
         if self.disturbance.is_general {
             self.disturbed_at = Some(now);
-            self.turns = if self.turns < TURNS_MIN { 0 } else { TURNS_MIN };
+            // A failover also changes the node that answers.
+            if self.turns < TURNS_MIN {
+                self.turns = 0;
+            }
         }
 
-        // A later fault does not clear a doubt, because a healthy node has answered by then.
+        // A node stays slow under a later fault, because a healthy one has answered by then.
         for node in &mut self.nodes {
-            node.is_doubtful |= node.doubtful_at(self.grace).is_some_and(|at| at <= now);
+            node.is_slow |= node.slow_at(self.grace).is_some_and(|at| at <= now);
         }
 
         // A fault that begins before such a read times out does not explain it.
-        for request in self.in_flight.values().filter(|it| it.kind == LOCAL) {
+        for request in self.in_flight.values().filter(|request| request.kind == LOCAL) {
             let node = &mut self.nodes[request.node];
             let is_undisturbed = node.has_started && node.disturbed_at <= Some(request.sent_at);
             if is_undisturbed && now - request.sent_at >= TIMEOUT_MIN {
                 node.ignored_at.get_or_insert(request.sent_at);
             }
         }
-
-        match event {
-            Event::Answered { client, msg_id, reply } => {
-                let Some(request) = self.take(*client, *msg_id) else { return };
-                match error_of(reply) {
-                    Some(code) if self.is_miss(now, &request, code, nodes) => {
-                        self.miss(now, request)
-                    }
-                    error => {
-                        self.answer(now, request.node, request.kind, error.is_none());
-                        self.count_turn(now, &request);
-                        self.note_refusal(&request, reply);
-                    }
-                }
-            }
-            Event::AttemptEnded { client, msg_id, .. } => {
-                let request = self.take(*client, *msg_id);
-                let timeout = |it: &Request| {
-                    if it.kind == LOCAL { self.timeout.min(SLOW_POLL) } else { self.timeout }
-                };
-                match request {
-                    Some(it) if now - it.sent_at >= timeout(&it) => self.miss(now, it),
-                    Some(it) if it.kind == LOCAL => self.nodes[it.node].clear_doubt(now),
-                    _ => {}
-                }
-            }
-            Event::AnsweredLate { client, msg_id, reply } if error_of(reply) != Some(TIMEOUT) => {
-                let own =
-                    self.missed.iter().rfind(|it| (it.client, it.msg_id) == (*client, *msg_id));
-                if let Some(&Request { node, kind, .. }) = own {
-                    self.answer(now, node, kind, false);
-                }
-            }
-            Event::Polled { node, report, .. } => self.polled(now, node, report),
-            Event::Exited { node, .. } => {
-                let Some(at) = self.index(node) else { return };
-                let node = &mut self.nodes[at];
-                (node.gaps, node.has_started, node.disturbed_at) =
-                    (BTreeMap::new(), false, Some(now));
-                node.refused.clear();
-                node.clear_doubt(now);
-            }
-            _ => {}
-        }
     }
 
     fn take(&mut self, client: ClientIndex, msg_id: u64) -> Option<Request> {
-        self.in_flight.get(&client).filter(|it| it.msg_id == msg_id)?;
+        if self.in_flight.get(&client)?.msg_id != msg_id {
+            return None;
+        }
         self.in_flight.remove(&client)
     }
 
     /// Whether an error is the client program's own, because the node sent nothing.
-    fn is_miss(&self, now: Nanos, request: &Request, code: u32, nodes: &Nodes) -> bool {
+    fn is_clients_timeout(&self, now: Nanos, request: &Request, code: u32, nodes: &Nodes) -> bool {
         let waited = now - request.sent_at;
         if request.kind != LOCAL || !self.is_api {
             return code == TIMEOUT && waited >= self.own_timeout_min;
         }
+
         // Every node of `[api]` takes reads, so none has closed its port as a standby.
         waited >= self.timeout || nodes.absences().closed.contains(&self.ids[request.node])
     }
 
+    /// Notes the result of `status`. The next poll is sent when one ends.
     fn polled(&mut self, now: Nanos, node: &NodeId, report: &Report) {
         let Some(node) = self.index(node) else { return };
         let sent_at = std::mem::replace(&mut self.nodes[node].polled_at, now);
+
         match report {
-            Report::Status(_) => self.answer(now, node, LOCAL, true),
+            Report::Status(_) => self.nodes[node].answered(now, LOCAL, true),
             Report::Silent if now - sent_at >= SLOW_POLL && self.nodes[node].has_started => {
                 let client = ClientIndex::MAX;
-                self.miss(
-                    now,
-                    Request { client, msg_id: 0, node, kind: LOCAL, sent_at, command: None },
-                );
+                let poll = Request { client, msg_id: 0, node, kind: LOCAL, sent_at, command: None };
+                self.time_out(now, poll);
             }
             _ => {}
         }
-    }
-
-    /// An error may be a refused connection, so only a served request shows that a node has started.
-    fn answer(&mut self, now: Nanos, at: usize, kind: &'static str, is_served: bool) {
-        let node = &mut self.nodes[at];
-        // A template may hang only with some arguments, so its missed command is still repeated.
-        let gap = node
-            .gaps
-            .remove(&Some(kind))
-            .filter(|it| it.repeats == 0 && (it.silence.is_some() || it.is_owed));
-        let command = gap.and_then(|it| it.command);
-        node.gaps.extend(
-            command.is_some().then(|| {
-                (Some(kind), Unanswered { command, is_owed: true, ..Unanswered::default() })
-            }),
-        );
-        node.gaps.remove(&None);
-
-        node.served.extend(is_served.then_some(kind));
-        node.has_started |= is_served;
-        node.clear_doubt(now);
     }
 
     fn note_refusal(&mut self, request: &Request, reply: &AnyReply) {
@@ -401,23 +322,22 @@ impl FailureDetector {
         }
     }
 
-    /// The nodes that refuse some kind of request, and so do not hang.
-    pub fn refusing(&self) -> Vec<NodeId> {
-        let refusing = self.ids.iter().zip(&self.nodes).filter(|(_, it)| !it.refused.is_empty());
-        refusing.filter(|(_, it)| it.ignored_at.is_none()).map(|(id, _)| id.clone()).collect()
-    }
-
-    /// A deposed primary may still answer what it received under a fault, so that does not count.
+    /// Counts a change of the node that answers clients.
     fn count_turn(&mut self, now: Nanos, request: &Request) {
-        if request.kind != LOCAL
-            && self.nodes[request.node].has_started
-            && !self.is_explained(request)
-        {
-            self.turns = TURNS_MIN.min(self.turns + u32::from(self.answerer != Some(request.node)));
-            (self.answerer, self.answered_at) = (Some(request.node), now);
+        // A deposed primary may still answer what it received under a fault.
+        let has_started = self.nodes[request.node].has_started;
+        if request.kind == LOCAL || !has_started || self.is_explained(request) {
+            return;
         }
+
+        if self.answerer != Some(request.node) {
+            self.turns = TURNS_MIN.min(self.turns + 1);
+        }
+        self.answerer = Some(request.node);
+        self.answered_at = now;
     }
 
+    /// Whether a fault or a restart may have delayed the request.
     fn is_explained(&self, request: &Request) -> bool {
         let (node, sent_at) = (&self.nodes[request.node], Some(request.sent_at));
         let is_starting = !node.has_started && self.healed_at.is_none();
@@ -425,218 +345,129 @@ impl FailureDetector {
         is_starting || node.disturbed_at > sent_at || needed_peers
     }
 
-    fn miss(&mut self, now: Nanos, request: Request) {
-        let Request { node, kind, .. } = request;
-        // A node may always have ignored this kind. A template is different: the user expects a reply.
-        // So is a local read, which every node must answer that has started.
-        let is_local = kind == LOCAL && self.owes_local_reads && self.nodes[node].has_started;
-        let is_owed = self.is_api
-            || self.nodes[node].served.contains(kind)
-            || is_local && self.nodes.iter().any(|it| it.served.contains(LOCAL));
-        if !is_owed || self.blocking.iter().any(|it| it == kind) {
+    /// Whether a healthy node would have answered the request.
+    fn is_answer_due(&self, &Request { node, kind, .. }: &Request) -> bool {
+        if self.blocking.iter().any(|blocking| blocking == kind) {
+            return false;
+        }
+        // The user expects a reply to every template. Any other kind may always have been ignored.
+        if self.is_api || self.nodes[node].served.contains(kind) {
+            return true;
+        }
+
+        // If one node answers local reads, then so must every node that has started.
+        kind == LOCAL
+            && self.owes_local_reads
+            && self.nodes[node].has_started
+            && self.nodes.iter().any(|other| other.served.contains(LOCAL))
+    }
+
+    fn time_out(&mut self, now: Nanos, request: Request) {
+        if !self.is_answer_due(&request) {
             return;
         }
 
-        // The rounds send these requests to any node, and repeat them by themselves.
-        let has_own_gap = ![LOCAL, FENCE, SETUP].contains(&kind);
-        for key in [None].into_iter().chain(has_own_gap.then_some(Some(kind))) {
-            let mut gap = self.nodes[node].gaps.remove(&key).unwrap_or_default();
-            gap.command.clone_from(&request.command);
-            if !self.is_explained(&request) {
-                self.widen(now, &mut gap, key, &request);
-            }
-            self.nodes[node].gaps.insert(key, gap);
+        self.time_out_in(now, Scope::Node, &request);
+        // The workload `api` sends these requests to any node, and retries them by itself.
+        if ![LOCAL, FENCE, SETUP].contains(&request.kind) {
+            self.time_out_in(now, Scope::Operation(request.kind), &request);
         }
 
-        self.missed.drain(..self.missed.len().saturating_sub(MISSES_KEPT));
-        self.missed.push_back(request);
+        self.timed_out.drain(..self.timed_out.len().saturating_sub(TIMED_OUT_KEPT));
+        self.timed_out.push_back(request);
     }
 
-    /// Adds an unexplained miss.
-    fn widen(&mut self, now: Nanos, gap: &mut Unanswered, key: Option<&str>, request: &Request) {
-        gap.kinds.insert(request.kind);
-        gap.vain_repeats = 0;
-        if request.sent_at >= gap.missed_at {
-            (gap.misses, gap.missed_at) = (gap.misses + 1, now);
+    fn time_out_in(&mut self, now: Nanos, scope: Scope, request: &Request) {
+        let mut unanswered = self.nodes[request.node].unanswered.remove(&scope).unwrap_or_default();
+        unanswered.command.clone_from(&request.command);
+        if !self.is_explained(request) {
+            self.add_unexplained(now, &mut unanswered, scope, request);
+        }
+        self.nodes[request.node].unanswered.insert(scope, unanswered);
+    }
+
+    /// Adds an unexplained timeout, and decides whether the silence is proven or overdue.
+    fn add_unexplained(
+        &mut self,
+        now: Nanos,
+        unanswered: &mut Unanswered,
+        scope: Scope,
+        request: &Request,
+    ) {
+        unanswered.kinds.insert(request.kind);
+        unanswered.stray_retries = 0;
+        if request.sent_at >= unanswered.timed_out_at {
+            unanswered.timeouts += 1;
+            unanswered.timed_out_at = now;
         }
 
-        let (is_expected, is_total) = (self.expects_answer(gap), self.is_total(gap));
-        let silence = gap.silence.get_or_insert_with(|| Silence {
+        let is_local = request.kind == LOCAL;
+        let is_repeated = unanswered.timeouts >= TIMEOUTS_MIN;
+        let is_expected = self.expects_answer(unanswered);
+        let is_confirmed = match scope {
+            Scope::Node => self.is_total(unanswered),
+            Scope::Operation(_) => unanswered.retries > 0,
+        };
+        let silence = unanswered.silence.get_or_insert_with(|| Silence {
             node: self.ids[request.node].clone(),
-            kind: key.map(str::to_owned),
+            kind: scope.kind().map(str::to_owned),
             since_ns: request.sent_at,
             noticed_ns: now,
             proven_ns: None,
             local_ns: None,
             overdue_ns: None,
         });
-        let has_settled = self.disturbed_at.is_none_or(|at| now - at >= AFTERMATH);
-        let is_calm = has_settled || self.disturbed_at < self.first_asked_at;
-        if key.is_some() && is_calm && is_expected {
-            *self.timeouts.entry(request.kind.to_owned()).or_default() += 1;
-        }
-        if gap.misses >= MISSES_MIN && (has_settled || request.kind == LOCAL) {
+
+        // A local read needs no leader, so it need not wait for the election after a fault.
+        let has_settled = self.disturbed_at.is_none_or(|at| now - at >= SETTLING_TIME);
+        if is_repeated && (has_settled || is_local) {
             silence.proven_ns.get_or_insert(now);
         }
+        let is_calm = has_settled || self.disturbed_at < self.first_asked_at;
+        if scope != Scope::Node && is_calm && is_expected {
+            *self.timeouts.entry(request.kind.to_owned()).or_default() += 1;
+        }
 
+        // Only time after the last heal makes an answer overdue.
         let Some(healed_at) = self.healed_at else { return };
-        let disturbed_at = if request.kind == LOCAL {
-            self.nodes[request.node].disturbed_at
-        } else {
-            self.disturbed_at
-        };
+        let disturbed_at =
+            if is_local { self.nodes[request.node].disturbed_at } else { self.disturbed_at };
         let waited = now - healed_at.max(silence.since_ns).max(disturbed_at.unwrap_or(0));
-        self.has_waited |= gap.misses >= MISSES_MIN;
-        let limit =
-            if key.is_none() { self.longest } else { self.longest / limits::CATCH_UP_FACTOR };
-        // Few repeats, because each may tie up a connection or a worker of the node.
-        gap.repeat_at = now + (waited / 2).min(limit.saturating_sub(waited));
+        let limit = match scope {
+            Scope::Node => self.longest,
+            Scope::Operation(_) => self.longest / limits::CATCH_UP_FACTOR,
+        };
+        self.has_waited |= is_repeated;
 
-        let is_confirmed = if key.is_none() { is_total } else { gap.repeats > 0 };
-        let is_overdue = waited >= limit && gap.misses >= MISSES_MIN && is_expected && is_confirmed;
+        // Retries back off, because each may tie up a connection or a worker of the node.
+        unanswered.retry_at = now + (waited / 2).min(limit.saturating_sub(waited));
+
+        let is_overdue = waited >= limit && is_repeated && is_expected && is_confirmed;
         if is_overdue && silence.overdue_ns.is_none() {
             silence.overdue_ns = Some(waited);
-            self.hung.extend(key.is_none().then(|| silence.clone()));
-        }
-    }
-
-    /// A backup may ignore clients by design. Then a primary answers them, and no other node does.
-    fn expects_answer(&self, gap: &Unanswered) -> bool {
-        let has_primary = gap.silence.as_ref().is_none_or(|it| self.answered_at > it.since_ns);
-        let is_outage = !has_primary && (self.healed_at.is_none() || self.is_stuck);
-        let do_backups_answer = self.is_api || self.turns >= TURNS_MIN || self.nodes.len() == 1;
-        gap.kinds.contains(LOCAL) || do_backups_answer || is_outage
-    }
-
-    /// Whether the node has missed more than requests that may block by design.
-    fn is_total(&self, gap: &Unanswered) -> bool {
-        gap.kinds.contains(LOCAL) || !self.is_api && gap.kinds.len() > 1
-    }
-
-    fn gaps(&self) -> impl Iterator<Item = (usize, Option<&'static str>, &Unanswered)> {
-        let nodes = self.nodes.iter().enumerate();
-        nodes.flat_map(|(at, node)| node.gaps.iter().map(move |(key, gap)| (at, *key, gap)))
-    }
-
-    /// A node that is slow to answer. Only a local read can tell whether it waits for its peers.
-    pub fn doubtful(&self) -> Option<&NodeId> {
-        Some(&self.ids[self.nodes.iter().position(|it| it.is_doubtful)?])
-    }
-
-    /// A running node that had not answered anything for a while at this time, and has not since.
-    pub fn unheard(&self, time: Nanos) -> Option<&NodeId> {
-        let is_unheard = |(at, node): &(usize, &NodeState)| {
-            let is_disturbed = (self.disturbance.nodes >> at) & 1 == 1;
-            let silent_since = if node.has_started {
-                node.heard_at
-            } else {
-                node.heard_at.max(node.disturbed_at.unwrap_or(0))
-            };
-            let takes_requests = !node.served.is_empty();
-            takes_requests
-                && !is_disturbed
-                && silent_since.saturating_add(node.grace(self.grace)) < time
-        };
-        self.nodes.iter().enumerate().find(is_unheard).map(|(at, _)| &self.ids[at])
-    }
-
-    pub fn next_doubt(&self, now: Nanos) -> Option<Nanos> {
-        self.nodes
-            .iter()
-            .filter_map(|it| it.doubtful_at(self.grace))
-            .filter(|at| (now + 1..Nanos::MAX).contains(at))
-            .min()
-    }
-
-    /// A node that may hang now, and that a restart would cure.
-    pub fn suspect(&self, now: Nanos) -> Option<&NodeId> {
-        let (at, ..) = self.gaps().find(|(_, key, gap)| {
-            let is_lasting = gap.misses >= MISSES_MIN
-                || key.is_none() && gap.misses > 1
-                || gap.kinds.contains(LOCAL);
-            let is_recent = now - gap.missed_at < SUSPICION.saturating_add(self.timeout);
-            is_lasting && is_recent && self.expects_answer(gap)
-        })?;
-        Some(&self.ids[at])
-    }
-
-    pub fn is_hung(&self, node: &NodeId) -> bool {
-        self.hung.iter().any(|it| it.node == *node)
-    }
-
-    /// `None` once the recovery has failed.
-    pub fn wait_limit(&self, now: Nanos) -> Option<WaitLimit> {
-        let is_awaited = |(at, _, gap): &(usize, _, &Unanswered)| {
-            let is_asked = now - gap.missed_at < self.longest;
-            gap.kinds.contains(LOCAL) && is_asked && !self.is_hung(&self.ids[*at])
-        };
-        let awaited = self.gaps().filter(is_awaited).map(|(at, ..)| self.ids[at].clone()).collect();
-        (!self.is_stuck).then_some(WaitLimit {
-            awaited,
-            longest: self.longest,
-            is_cheap: self.is_virtual,
-        })
-    }
-
-    fn needs_repeat(&self, at: usize, key: Option<&str>, gap: &Unanswered) -> bool {
-        if self.is_hung(&self.ids[at]) || gap.vain_repeats >= VAIN_REPEATS_MAX {
-            return false;
-        }
-        let Some(silence) = &gap.silence else {
-            // A template may not have been drawn since the fault during which it began to hang.
-            return self.is_api && key.is_some() && gap.repeats == 0;
-        };
-
-        // The rounds have read each node. Otherwise a few repeats must find a second kind.
-        let may_be_total = !self.is_api && (self.is_total(gap) || gap.repeats < MISSES_MIN * 2);
-        silence.overdue_ns.is_none() && self.expects_answer(gap) && (key.is_some() || may_be_total)
-    }
-
-    fn next_repeat(&self) -> Option<(usize, Option<&'static str>, &Unanswered)> {
-        let open = self.gaps().filter(|(at, key, gap)| self.needs_repeat(*at, *key, gap));
-        let next = open.min_by_key(|(.., gap)| (gap.repeat_at, gap.repeats));
-        next.filter(|_| !self.is_stuck && self.repeats < REPEATS_MAX)
-    }
-
-    /// When the next repeat is due; `None` if nothing is left to ask.
-    pub fn repeat_at(&self) -> Option<Nanos> {
-        self.next_repeat().map(|(.., gap)| gap.repeat_at)
-    }
-
-    /// Takes the repeat that is due.
-    pub fn repeat(&mut self, now: Nanos) -> Option<Retry> {
-        let (at, kind, _) = self.next_repeat().filter(|(.., gap)| now >= gap.repeat_at)?;
-        let gap = self.nodes[at].gaps.get_mut(&kind)?;
-        gap.repeats += 1;
-        gap.vain_repeats += 1;
-        self.repeats += 1;
-        Some(Retry { node: self.ids[at].clone(), kind, command: gap.command.clone() })
-    }
-
-    pub fn silences(&self) -> Vec<Silence> {
-        let open = self
-            .gaps()
-            .filter(|(at, _, gap)| !self.is_hung(&self.ids[*at]) && self.expects_answer(gap));
-        let open = open.filter_map(|(.., gap)| gap.silence.as_ref());
-        let mut all = Vec::from_iter(self.hung.iter().chain(open).cloned());
-
-        for (node, account) in self.ids.iter().zip(&self.nodes) {
-            let Some(since_ns) = account.ignored_at else { continue };
-            let noticed_ns = since_ns + TIMEOUT_MIN;
-            match all.iter_mut().find(|it| it.node == *node && it.kind.is_none()) {
-                Some(silence) => silence.local_ns = Some(noticed_ns),
-                None => all.push(Silence {
-                    node: node.clone(),
-                    kind: None,
-                    since_ns,
-                    noticed_ns,
-                    proven_ns: None,
-                    local_ns: Some(noticed_ns),
-                    overdue_ns: None,
-                }),
+            if scope == Scope::Node {
+                self.hung.push(silence.clone());
             }
         }
-        all
+    }
+
+    /// Whether the system's design cannot explain these timeouts.
+    fn expects_answer(&self, unanswered: &Unanswered) -> bool {
+        if unanswered.kinds.contains(LOCAL) {
+            return true;
+        }
+
+        // A backup may ignore clients by design. Then a primary answers them, and no other node does.
+        let do_backups_answer = self.is_api || self.turns >= TURNS_MIN || self.nodes.len() == 1;
+        let has_primary =
+            unanswered.silence.as_ref().is_none_or(|silence| self.answered_at > silence.since_ns);
+        let is_outage = !has_primary && (self.healed_at.is_none() || self.is_stuck);
+        do_backups_answer || is_outage
+    }
+
+    /// Whether more has timed out than one kind of request, which may block by design.
+    fn is_total(&self, unanswered: &Unanswered) -> bool {
+        unanswered.kinds.contains(LOCAL) || !self.is_api && unanswered.kinds.len() > 1
     }
 }
 

@@ -28,16 +28,16 @@ pub struct HealthProbe {
 impl HealthProbe {
     pub fn new(plan: &Plan) -> Option<HealthProbe> {
         let commands = plan.rounds.as_ref().map(|it| vec![it.api.fence.read.clone()]);
-        plan.has_roll_call().then(|| HealthProbe {
+        plan.has_health_probe().then(|| HealthProbe {
             reader: Reader::new(plan.senders() - 1),
             request: commands.map(|commands| Request::Send { commands, fence: None }.into()),
             next_at: 0,
         })
     }
 
-    pub fn next_wakeup(&self, now: Nanos, account: &FailureDetector) -> Option<Nanos> {
-        let own = self.reader.deadline().or(account.doubtful().map(|_| self.next_at));
-        own.filter(|at| *at > now).into_iter().chain(account.next_doubt(now)).min()
+    pub fn next_wakeup(&self, now: Nanos, detector: &FailureDetector) -> Option<Nanos> {
+        let own = self.reader.deadline().or(detector.slow_node().map(|_| self.next_at));
+        own.filter(|at| *at > now).into_iter().chain(detector.next_slow_at(now)).min()
     }
 
     pub fn can_ask(&self) -> bool {
@@ -53,15 +53,15 @@ impl HealthProbe {
         }
     }
 
-    /// A doubtful node is asked repeatedly, and an unheard one at once.
+    /// A slow node is asked repeatedly, and an unheard one at once.
     pub fn advance(
         &mut self,
         now: Nanos,
-        doubtful: Option<&NodeId>,
+        slow: Option<&NodeId>,
         unheard: Option<&NodeId>,
         out: &mut Vec<Action>,
     ) {
-        let node = if doubtful.is_some() && now >= self.next_at { doubtful } else { unheard };
+        let node = if slow.is_some() && now >= self.next_at { slow } else { unheard };
         if self.reader.poll(now, out)
             && let Some((node, request)) = node.zip(self.request.as_ref())
         {

@@ -1,4 +1,8 @@
-//! The liveness check after the last heal: the wait for progress, and the probes of the host.
+//! The wait after the last heal, in which the cluster must show that it has recovered.
+//!
+//! It must serve clients and have a leader, and every node must apply what was committed before the
+//! heal. The wait ends as soon as that holds. Otherwise it ends at its limit with the unmet conditions,
+//! which the judge's check `liveness` weighs against the probes of the host's load.
 //!
 //! The wait begins with a [`ReadOnlyPhase`]. Some lagging nodes catch up only with the next write
 //! or snapshot, and a steady write load would hide that.
@@ -11,12 +15,11 @@ use std::collections::BTreeMap;
 use checker::families::Progress;
 use cluster::manifest::LivenessFailure;
 use protocol::NodeId;
-use protocol::message::Status;
 
-use super::answers::AnswerTally;
+use super::answers::Answers;
 use crate::coordinator::event::{Nanos, Recovery, Report, nanos};
 use crate::coordinator::limits;
-use crate::coordinator::nodes::{Nodes, Process, highest_commit};
+use crate::coordinator::nodes::{Node, Nodes, Process, highest_commit};
 use crate::coordinator::plan::RecoveryPlan;
 use crate::coordinator::workload::clients::Served;
 
@@ -136,13 +139,11 @@ impl RecoveryWait {
     }
 
     fn have_caught_up(&self, nodes: &Nodes) -> bool {
-        nodes.correct().filter(|node| node.process != Process::None && !node.is_damaged()).all(
-            |node| match &node.report {
-                Report::Status(status) => status.applied >= self.commit,
-                Report::NoStatus { .. } => true,
-                _ => false,
-            },
-        )
+        due_to_catch_up(nodes).all(|node| match &node.report {
+            Report::Status(status) => status.applied >= self.commit,
+            Report::NoStatus { .. } => true,
+            _ => false,
+        })
     }
 
     /// The next time at which the wait may end.
@@ -186,20 +187,25 @@ impl RecoveryWait {
         now: Nanos,
         nodes: &Nodes,
         members: Option<(LivenessFailure, String)>,
-        answers: &AnswerTally,
+        answers: &Answers,
         awaits_service: bool,
     ) -> bool {
         let unmet = self.unmet(now, nodes, members, answers);
         if unmet.catching_up {
             return self.is_exhausted(now);
         }
-        let holds = self.read_only == ReadOnlyPhase::Over
+
+        let has_recovered = self.read_only == ReadOnlyPhase::Over
             && unmet.stuck.is_empty()
             && !unmet.unanswered
             && !awaits_service;
+        if has_recovered && now >= self.earliest_end {
+            return true;
+        }
+
         let has_expired = if self.is_extended { self.is_exhausted(now) } else { self.is_late(now) };
         let is_counting = self.served < SERVED_MIN && now < self.count_ends();
-        (holds && now >= self.earliest_end) || (has_expired && !is_counting)
+        has_expired && !is_counting
     }
 
     /// Counts a successful operation.
@@ -231,67 +237,80 @@ impl RecoveryWait {
         now: Nanos,
         nodes: &Nodes,
         members: Option<(LivenessFailure, String)>,
-        answers: &AnswerTally,
+        answers: &Answers,
     ) -> Unmet {
-        use LivenessFailure::{
-            LaggingReplica, NoLeader, NoProgress, UnansweredOperation, UnresponsiveNode,
-        };
-
         let mut unmet = Unmet {
-            stuck: answers.missing().into_iter().map(|why| (UnansweredOperation, why)).collect(),
+            stuck: Vec::new(),
             lagging: Vec::new(),
             catching_up: false,
             unanswered: !answers.are_complete(),
         };
+        for why in answers.missing() {
+            unmet.stuck.push((LivenessFailure::UnansweredOperation, why));
+        }
         if self.served < SERVED_MIN {
             let why = format!(
                 "{} operations invoked after the last heal were served, fewer than the required {SERVED_MIN}",
                 self.served
             );
-            unmet.stuck.push((NoProgress, why));
+            unmet.stuck.push((LivenessFailure::NoProgress, why));
         }
 
         // A removed node does not learn of commits, so while the membership is incomplete, lag is
         // not reported as a separate condition.
         if let Some((failure, why)) = members {
-            let is_behind = |status: &Status| status.applied < self.commit;
-            let mut others = nodes.statuses().filter(|(_, status)| is_behind(status));
-            match others.any(|(node, _)| self.catches_up(now, &node.id)) {
-                true => unmet.catching_up = true,
-                false => {
-                    unmet.stuck.push((failure, why));
-                    // Mention lagging nodes: their lag may be the cause of the failed membership
-                    // change, or its consequence.
-                    let behind = nodes.statuses().filter(|(_, status)| is_behind(status));
-                    let behind: Vec<String> = behind
-                        .map(|(node, status)| format!("{} up to {}", node.id, status.applied))
-                        .collect();
-                    if !behind.is_empty() {
-                        let (behind, commit) = (behind.join(", "), self.commit);
-                        let why = format!(
-                            "of {commit} committed entries, lagging nodes have applied: {behind}"
-                        );
-                        unmet.stuck.push((failure, why));
-                    }
-                }
-            }
+            self.add_membership(now, nodes, failure, why, &mut unmet);
             return unmet;
         }
 
-        if nodes
-            .iter()
-            .any(|node| node.has_clients && matches!(node.report, Report::NoStatus { .. }))
-        {
+        // Without `status`, only the clients' operations can show progress.
+        let lacks_status =
+            |node: &Node| node.has_clients && matches!(node.report, Report::NoStatus { .. });
+        if nodes.iter().any(lacks_status) {
             return unmet;
         }
+
         if self.progress == Progress::Leader && nodes.leader().is_none() {
-            unmet.stuck.push((NoLeader, "no node reports being the leader".into()));
+            let why = "no node reports being the leader";
+            unmet.stuck.push((LivenessFailure::NoLeader, why.into()));
         }
+        self.add_lagging(now, nodes, &mut unmet);
+        unmet
+    }
 
-        // Skip nodes without a process: an unexpected exit is reported as a separate finding.
-        for node in
-            nodes.correct().filter(|node| node.process != Process::None && !node.is_damaged())
-        {
+    /// Adds an incomplete membership, unless a node that the change may wait for is catching up.
+    fn add_membership(
+        &self,
+        now: Nanos,
+        nodes: &Nodes,
+        failure: LivenessFailure,
+        why: String,
+        unmet: &mut Unmet,
+    ) {
+        let mut behind = Vec::new();
+        for (node, status) in nodes.statuses() {
+            if status.applied >= self.commit {
+                continue;
+            }
+            if self.catches_up(now, &node.id) {
+                unmet.catching_up = true;
+                return;
+            }
+            behind.push(format!("{} up to {}", node.id, status.applied));
+        }
+        unmet.stuck.push((failure, why));
+
+        // Their lag may be the cause of the failed membership change, or its consequence.
+        if !behind.is_empty() {
+            let (behind, commit) = (behind.join(", "), self.commit);
+            let why =
+                format!("of {commit} committed entries, lagging nodes have applied: {behind}");
+            unmet.stuck.push((failure, why));
+        }
+    }
+
+    fn add_lagging(&self, now: Nanos, nodes: &Nodes, unmet: &mut Unmet) {
+        for node in due_to_catch_up(nodes) {
             let (failure, problem) = match &node.report {
                 Report::Status(status) if status.applied >= self.commit => continue,
                 Report::NoStatus { .. } => continue,
@@ -300,21 +319,20 @@ impl RecoveryWait {
                     continue;
                 }
                 Report::Status(status) => (
-                    LaggingReplica,
+                    LivenessFailure::LaggingReplica,
                     format!(
                         "has applied up to {}, but {} was committed before the last heal",
                         status.applied, self.commit
                     ),
                 ),
-                _ => (UnresponsiveNode, "does not answer `status`".to_owned()),
+                _ => (LivenessFailure::UnresponsiveNode, "does not answer `status`".to_owned()),
             };
             unmet.stuck.push((failure, format!("{} {problem}", node.id)));
             unmet.lagging.push(node.id.clone());
         }
-
-        unmet
     }
 
+    /// Whether the node has applied an entry since the last heal, and within the last `limit`.
     fn catches_up(&self, now: Nanos, node: &NodeId) -> bool {
         let moved = self.applied.get(node).map_or(0, |(_, at)| *at);
         moved > self.since && now.saturating_sub(moved) < self.limit
@@ -326,7 +344,7 @@ impl RecoveryWait {
         now: Nanos,
         nodes: &Nodes,
         members: Option<(LivenessFailure, String)>,
-        answers: &AnswerTally,
+        answers: &Answers,
     ) -> Recovery {
         let Unmet { stuck, lagging, .. } = self.unmet(now, nodes, members, answers);
         let (failures, unmet): (Vec<_>, Vec<_>) = stuck.into_iter().unzip();
@@ -349,4 +367,9 @@ impl RecoveryWait {
             answers: answers.nodes.clone().unwrap_or_default(),
         }
     }
+}
+
+/// The nodes that must catch up. One without a process is left out: its exit is a separate finding.
+fn due_to_catch_up(nodes: &Nodes) -> impl Iterator<Item = &Node> {
+    nodes.correct().filter(|node| node.process != Process::None && !node.is_damaged())
 }

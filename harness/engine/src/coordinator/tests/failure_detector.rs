@@ -17,7 +17,7 @@ const BEFORE: &str = "1r+ 2r+ 1w+ 2w+";
 fn play(events: &str) -> &'static str {
     let mut plan = plan(0, 1, None);
     plan.recovery.blocking = vec!["block".into()];
-    let (mut account, nodes) = (FailureDetector::new(&plan).unwrap(), Nodes::new(&plan.nodes));
+    let (mut detector, nodes) = (FailureDetector::new(&plan).unwrap(), Nodes::new(&plan.nodes));
     let (mut now, mut disturbance) = (0, Disturbance::default());
 
     for word in events.split(' ') {
@@ -26,9 +26,9 @@ fn play(events: &str) -> &'static str {
         let served = AnyReply::new("ok", Json::Null);
         match word {
             "fault" | "calm" => disturbance.is_general = word == "fault",
-            "heal" => account.healed_at = Some(now),
+            "heal" => detector.healed_at = Some(now),
             "wait" => now += 40_000 * MS,
-            "repeat" => while account.repeat(now).is_some() {},
+            "repeat" => while detector.retry(now).is_some() {},
             "late" => event = Event::AnsweredLate { client, msg_id, reply: served },
             _ => {
                 let node = protocol::NodeId::new(format!("n{}", &word[..1]));
@@ -61,15 +61,15 @@ fn play(events: &str) -> &'static str {
                 };
             }
         }
-        account.follow(now, &actions, disturbance);
+        detector.follow(now, &actions, disturbance);
         now += 2_000 * MS;
-        account.observe(now, &event, &nodes);
+        detector.observe(now, &event, &nodes);
     }
 
-    match account.silences().iter().find(|it| it.overdue_ns.is_some()) {
+    match detector.silences().iter().find(|it| it.overdue_ns.is_some()) {
         Some(silence) if silence.kind.is_none() => "hung",
         Some(_) => "blocked",
-        None if account.suspect(now).is_some() => "suspect",
+        None if detector.suspect(now).is_some() => "suspect",
         None => "fine",
     }
 }

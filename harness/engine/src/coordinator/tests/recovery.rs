@@ -3,11 +3,12 @@
 use cluster::manifest::LivenessFailure;
 use protocol::NodeId;
 use protocol::message::Status;
+use workloads::{Operation, Outcome};
 
 use super::simulator::MS;
 use crate::coordinator::event::{Nanos, Recovery, Report};
 use crate::coordinator::nodes::Nodes;
-use crate::coordinator::progress::answers::AnswerTally;
+use crate::coordinator::progress::answers::{Answers, Completion};
 use crate::coordinator::progress::host_load::HostLoad;
 use crate::coordinator::progress::recovery::RecoveryWait;
 use crate::coordinator::workload::clients::Served;
@@ -53,12 +54,12 @@ fn progress_is_served_operations_a_leader_and_everyone_caught_up() {
     serve(&mut wait, 9, BEGAN);
     serve(&mut wait, 50, BEGAN - 1);
     assert!(
-        !wait.is_over(BEGAN, &all, None, &AnswerTally::default(), false),
+        !wait.is_over(BEGAN, &all, None, &Answers::default(), false),
         "operations from before the heal do not count"
     );
     serve(&mut wait, 1, BEGAN);
-    assert!(wait.is_over(BEGAN, &all, None, &AnswerTally::default(), false));
-    assert!(wait.end(BEGAN + MS, &all, None, &AnswerTally::default()).unmet.is_empty());
+    assert!(wait.is_over(BEGAN, &all, None, &Answers::default(), false));
+    assert!(wait.end(BEGAN + MS, &all, None, &Answers::default()).unmet.is_empty());
 
     let [leader, one, other] = good();
     let cases = [
@@ -81,15 +82,12 @@ fn progress_is_served_operations_a_leader_and_everyone_caught_up() {
     for (reports, why, failure) in cases {
         let lacking = nodes(reports);
         assert!(
-            !wait.is_over(BEGAN + LIMIT - 1, &lacking, None, &AnswerTally::default(), false),
+            !wait.is_over(BEGAN + LIMIT - 1, &lacking, None, &Answers::default(), false),
             "{why}"
         );
-        assert!(
-            wait.is_over(BEGAN + LIMIT, &lacking, None, &AnswerTally::default(), false),
-            "{why}"
-        );
+        assert!(wait.is_over(BEGAN + LIMIT, &lacking, None, &Answers::default(), false), "{why}");
         let Recovery { unmet, failures, .. } =
-            wait.end(BEGAN + LIMIT, &lacking, None, &AnswerTally::default());
+            wait.end(BEGAN + LIMIT, &lacking, None, &Answers::default());
         assert_eq!(failures, [failure]);
         assert!(unmet.len() == 1 && unmet[0].contains(why), "{unmet:?}");
     }
@@ -102,14 +100,14 @@ fn nodes_must_catch_up_without_writes_before_operations_count() {
     let mut wait = begin(&caught_up).with_read_only_phase();
     serve(&mut wait, 10, BEGAN);
     let is_over = |wait: &RecoveryWait, nodes, now| {
-        wait.is_over(now, nodes, None, &AnswerTally::default(), false)
+        wait.is_over(now, nodes, None, &Answers::default(), false)
     };
     assert!(!wait.ends_read_only(0, false, &caught_up, None), "it has not begun");
     assert!(!wait.ends_read_only(0, true, &caught_up, None), "it begins");
     assert!(!wait.ends_read_only(0, true, &behind, None));
     assert!(!wait.ends_read_only(0, true, &caught_up, Some("n3 is no member".into())));
     assert!(!is_over(&wait, &caught_up, BEGAN) && is_over(&wait, &behind, BEGAN + LIMIT));
-    let unmet = wait.end(BEGAN + LIMIT, &behind, None, &AnswerTally::default()).unmet;
+    let unmet = wait.end(BEGAN + LIMIT, &behind, None, &Answers::default()).unmet;
     assert!(unmet.len() == 1 && unmet[0].contains("n3 has applied up to 39"), "{unmet:?}");
     assert!(
         wait.ends_read_only(0, true, &caught_up, None)
@@ -128,7 +126,7 @@ fn a_node_that_catches_up_just_before_the_limit_leaves_time_for_operations() {
     assert!(!wait.ends_read_only(BEGAN, true, &all, None));
     assert!(wait.ends_read_only(late, true, &all, None));
 
-    let is_over = |now| wait.is_over(now, &all, None, &AnswerTally::default(), false);
+    let is_over = |now| wait.is_over(now, &all, None, &Answers::default(), false);
     assert!(!is_over(BEGAN + LIMIT) && is_over(late + LIMIT / 2));
     assert_eq!(wait.until(BEGAN + LIMIT), late + LIMIT / 2);
 }
@@ -138,9 +136,9 @@ fn exited_nodes_and_nodes_without_status_need_not_catch_up() {
     let mut all = nodes([status("leader", 40), status("follower", 40), status("follower", 2)]);
     let mut wait = begin(&all);
     serve(&mut wait, 10, BEGAN);
-    assert!(!wait.is_over(BEGAN, &all, None, &AnswerTally::default(), false));
+    assert!(!wait.is_over(BEGAN, &all, None, &Answers::default(), false));
     all.exited(&id(3), 0);
-    assert!(wait.is_over(BEGAN, &all, None, &AnswerTally::default(), false));
+    assert!(wait.is_over(BEGAN, &all, None, &Answers::default(), false));
 
     let plain = nodes([
         Report::NoStatus { serves: true },
@@ -148,9 +146,9 @@ fn exited_nodes_and_nodes_without_status_need_not_catch_up() {
         Report::NoStatus { serves: true },
     ]);
     let mut wait = begin(&plain);
-    assert!(!wait.is_over(BEGAN, &plain, None, &AnswerTally::default(), false));
+    assert!(!wait.is_over(BEGAN, &plain, None, &Answers::default(), false));
     serve(&mut wait, 10, BEGAN);
-    assert!(wait.is_over(BEGAN, &plain, None, &AnswerTally::default(), false));
+    assert!(wait.is_over(BEGAN, &plain, None, &Answers::default(), false));
 }
 
 #[test]
@@ -159,8 +157,8 @@ fn a_failed_membership_restore_is_reported_instead_of_the_lagging_node() {
     let mut wait = begin(&all);
     serve(&mut wait, 10, BEGAN);
     let why = || Some((LivenessFailure::Membership, "n3 was not taken back".to_owned()));
-    assert!(!wait.is_over(BEGAN, &all, why(), &AnswerTally::default(), false));
-    let unmet = wait.end(BEGAN + LIMIT, &all, why(), &AnswerTally::default()).unmet;
+    assert!(!wait.is_over(BEGAN, &all, why(), &Answers::default(), false));
+    let unmet = wait.end(BEGAN + LIMIT, &all, why(), &Answers::default()).unmet;
     assert_eq!(
         unmet,
         [
@@ -171,7 +169,7 @@ fn a_failed_membership_restore_is_reported_instead_of_the_lagging_node() {
     // A learner that is catching up extends the wait.
     wait.polled(BEGAN + LIMIT / 2, &id(3), &status("follower", 20));
     let learning = nodes([status("leader", 40), status("follower", 40), status("follower", 20)]);
-    assert!(!wait.is_over(BEGAN + LIMIT, &learning, why(), &AnswerTally::default(), false));
+    assert!(!wait.is_over(BEGAN + LIMIT, &learning, why(), &Answers::default(), false));
 }
 
 #[test]
@@ -184,26 +182,26 @@ fn a_slow_node_extends_the_wait_and_a_stuck_one_is_reported() {
         now += LIMIT / 3;
         wait.polled(now, &id(3), &status("follower", applied));
         assert!(
-            !wait.is_over(now, &nodes(at(applied)), None, &AnswerTally::default(), false),
+            !wait.is_over(now, &nodes(at(applied)), None, &Answers::default(), false),
             "it has just advanced"
         );
     }
     assert!(
-        wait.end(now, &nodes(at(9)), None, &AnswerTally::default()).unmet.is_empty(),
+        wait.end(now, &nodes(at(9)), None, &Answers::default()).unmet.is_empty(),
         "slow is not stuck"
     );
     // The node still answers, but no longer advances.
     now += LIMIT;
     wait.polled(now, &id(3), &status("follower", 9));
-    assert!(wait.is_over(now, &nodes(at(9)), None, &AnswerTally::default(), false));
+    assert!(wait.is_over(now, &nodes(at(9)), None, &Answers::default(), false));
     assert!(
-        wait.end(now, &nodes(at(9)), None, &AnswerTally::default()).unmet[0]
+        wait.end(now, &nodes(at(9)), None, &Answers::default()).unmet[0]
             .contains("n3 has applied up to 9")
     );
     // The extension is bounded, even for a node that keeps advancing.
     let last = BEGAN + 4 * LIMIT;
     wait.polled(last, &id(3), &status("follower", 10));
-    assert!(wait.is_over(last, &nodes(at(10)), None, &AnswerTally::default(), false));
+    assert!(wait.is_over(last, &nodes(at(10)), None, &Answers::default(), false));
     assert_eq!(wait.until(BEGAN + LIMIT), last);
 }
 
@@ -214,7 +212,7 @@ fn probes_are_late_beyond_a_quarter_of_the_shortest_election_timeout() {
     for late in [0, 75 * MS, 75 * MS + 1, Nanos::MAX] {
         wait.probed(late);
     }
-    let recovery = wait.end(BEGAN + LIMIT, &all, None, &AnswerTally::default());
+    let recovery = wait.end(BEGAN + LIMIT, &all, None, &Answers::default());
     assert_eq!((recovery.probes, recovery.late_probes), (4, 2));
     assert_eq!((recovery.waited, recovery.limit), (LIMIT, LIMIT));
 }
@@ -225,23 +223,32 @@ fn every_invoked_operation_type_must_be_answered() {
     let all = nodes([status("leader", 40), status("follower", 40), status("follower", 40)]);
     let mut wait = begin(&all);
     serve(&mut wait, 10, BEGAN);
-    let mut answers = AnswerTally::default();
-    answers.begin(BEGAN);
-    let is_over = |answers: &AnswerTally, now| wait.is_over(now, &all, None, answers, false);
-    answers.invoked("write");
-    answers.answered("write", BEGAN);
+    let mut answers = Answers::default();
+    answers.heal(BEGAN);
+    let [read, write] = ["read", "write"].map(|f| Operation { f, key: None, value: 1.into() });
+    let timed_out = Completion {
+        workload: 0,
+        operation: &read,
+        outcome: &Outcome::Info("timeout".into()),
+        invoked_at: BEGAN,
+        is_key_reused: true,
+        is_read_only: false,
+    };
+    let is_over = |answers: &Answers, now| wait.is_over(now, &all, None, answers, false);
+    answers.invoked(0, &write);
+    answers.answered(0, &write, BEGAN);
     assert!(is_over(&answers, BEGAN));
-    answers.invoked("read");
-    answers.answered("read", BEGAN - 1);
+    answers.invoked(0, &read);
+    answers.answered(0, &read, BEGAN - 1);
     assert!(!is_over(&answers, BEGAN), "it may still be answered");
-    answers.ended("read", BEGAN);
-    answers.ended("read", BEGAN);
+    answers.completed(&timed_out);
+    answers.completed(&timed_out);
     let at_last = BEGAN + LIMIT;
     assert!(is_over(&answers, at_last));
     assert!(wait.end(at_last, &all, None, &answers).unmet.is_empty(), "two failures are too few");
-    answers.ended("read", BEGAN);
+    answers.completed(&timed_out);
     let unmet = wait.end(at_last, &all, None, &answers).unmet;
     assert!(unmet.len() == 1 && unmet[0].contains("none of 3 operations `read`"), "{unmet:?}");
-    answers.answered("read", BEGAN);
+    answers.answered(0, &read, BEGAN);
     assert!(is_over(&answers, BEGAN) && wait.end(BEGAN, &all, None, &answers).unmet.is_empty());
 }

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use cluster::manifest::{NodeAnswers, Responses};
 use protocol::NodeId;
+use workloads::Outcome;
 use workloads::generator::Generators;
-use workloads::{Operation, Outcome};
 
 use super::client::{Client, PendingOp, Stage, TargetedOp};
 use super::lulls::Lulls;
@@ -23,8 +23,7 @@ use super::unclear::Unclear;
 use crate::coordinator::event::{Action, ClientIndex, Invoke, Nanos, Note, nanos};
 use crate::coordinator::limits;
 use crate::coordinator::plan::ClientPlan;
-use crate::coordinator::progress::answers::AnswerTally;
-use crate::coordinator::progress::successes::{Period, Successes};
+use crate::coordinator::progress::answers::{Answers, Completion};
 
 /// The share of operations that bypass the client's home node. They expose nodes that serve when
 /// they should not.
@@ -61,8 +60,7 @@ pub struct Clients {
     pub is_stopped: bool,
     totals: Totals,
     source: OpSource,
-    answers: AnswerTally,
-    successes: Successes,
+    answers: Answers,
     /// The time of the last heal.
     healed_at: Nanos,
     /// The node that acknowledged the latest write of a register, with `follows_writes`.
@@ -116,8 +114,7 @@ impl Clients {
             is_stopped: false,
             totals: Totals::default(),
             source,
-            answers: AnswerTally::default(),
-            successes: Successes::default(),
+            answers: Answers::default(),
             healed_at: Nanos::MAX,
             writer: None,
             overdue: Overdue::default(),
@@ -141,8 +138,7 @@ impl Clients {
         }
     }
 
-    /// The answers since [`Clients::begin_recovery`].
-    pub fn answers(&self) -> &AnswerTally {
+    pub fn answers(&self) -> &Answers {
         &self.answers
     }
 
@@ -153,7 +149,7 @@ impl Clients {
         let is_slow = |it: &PendingOp| {
             it.invoked_at >= self.healed_at
                 && now - it.invoked_at > nanos(limits::RECOVERY_INTERVAL)
-                && self.successes.is_untried(&it.operation)
+                && self.answers.is_untried(&it.operation)
         };
         let reusing = self
             .clients
@@ -161,7 +157,7 @@ impl Clients {
             .enumerate()
             .filter(|it| workload.reuses_keys(it.0 % workload.count()));
         let mut pending = reusing.flat_map(|it| &it.1.current);
-        !self.source.is_scripted() && self.successes.are_awaited()
+        !self.source.is_scripted() && self.answers.is_success_awaited()
             || self.plan.trickle.is_some() && self.totals.ok < self.plan.min_ok
             || self.missing_nodes().next().is_some()
             || self.answers.nodes.is_some() && pending.any(is_slow)
@@ -273,7 +269,7 @@ impl Clients {
 
     /// After the last heal: raises a low rate enough to detect progress within the recovery limit.
     pub fn begin_recovery(&mut self, now: Nanos) {
-        self.answers.begin(now);
+        self.answers.heal(now);
         self.healed_at = now;
         self.lulls = None;
         self.clients.iter_mut().for_each(|it| it.sessions.part = None);
@@ -343,8 +339,7 @@ impl Clients {
         }
         // Read the failing keys again. The workload may have retired them, which would hide that
         // they are unreadable.
-        for (client, operation) in self.successes.failing().filter(|_| self.answers.nodes.is_some())
-        {
+        for (client, operation) in self.answers.failing().filter(|_| self.answers.nodes.is_some()) {
             self.clients[client].queued.extend(workload.look(client, operation));
         }
     }
@@ -543,7 +538,7 @@ impl Clients {
         let turn = self.begin_transaction(at, &next, node, is_final, workload);
         let (client, operation) = (&mut self.clients[at], next.operation);
 
-        self.answers.invoked(operation.f);
+        self.answers.invoked(at % workload.count(), &operation);
         out.push(Action::Invoke(Invoke {
             client: at,
             process: client.process,
@@ -581,7 +576,6 @@ impl Clients {
         let count = self.clients.len() as i64;
         let client = &mut self.clients[at];
         let Some(current) = client.current.take() else { return };
-        self.answers.ended(current.operation.f, current.invoked_at);
 
         if self.confirm_until.is_some_and(|until| current.invoked_at >= until) {
             workload.expire(at);
@@ -589,20 +583,15 @@ impl Clients {
         workload.completed(at, &current.operation, &outcome);
         self.source.script.iter_mut().for_each(|it| it.completed(at, &outcome));
 
-        let period = match current.invoked_at < self.healed_at {
-            true => Period::BeforeHeal,
-            false if self.source.reads_only() => Period::ReadOnly,
-            false => Period::Healed,
-        };
         let part = at % workload.count();
-        let keyless = (!workload.reuses_keys(part))
-            .then(|| Operation { key: None, ..current.operation.clone() });
-        self.successes.count(
-            part,
-            keyless.as_ref().unwrap_or(&current.operation),
-            &outcome,
-            period,
-        );
+        self.answers.completed(&Completion {
+            workload: part,
+            operation: &current.operation,
+            outcome: &outcome,
+            invoked_at: current.invoked_at,
+            is_key_reused: workload.reuses_keys(part),
+            is_read_only: self.source.reads_only(),
+        });
 
         let process = client.process;
         client.sessions.completed(&current, process, &outcome);
@@ -624,7 +613,7 @@ impl Clients {
         if current.is_final && self.mode == Mode::Finishing {
             let is_early = |until| !is_answered || current.invoked_at < until;
             if !is_answered && self.source.is_scripted() && client.is_done
-                || self.answers.nodes.is_some() && self.successes.is_failing(&current.operation)
+                || self.answers.nodes.is_some() && self.answers.is_failing(&current.operation)
                 || self.confirm_until.is_some_and(is_early) && workload.is_unconfirmed(at, &outcome)
             {
                 client.queued.push(current.operation.clone());

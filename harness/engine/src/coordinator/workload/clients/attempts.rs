@@ -88,7 +88,8 @@ impl Clients {
                     Outcome::Fail(why) => current.refused(why),
                     other => other,
                 };
-                self.answers.answered(current.operation.f, invoked_at);
+                let operation = current.operation.clone();
+                self.answers.answered(at % workload.count(), &operation, invoked_at);
                 let served = matches!(outcome, Outcome::Ok(_)).then_some(Served { invoked_at });
                 self.is_serving[node] |= served.is_some();
                 if served.is_some() && is_write {

@@ -45,20 +45,20 @@ impl Clients {
     }
 
     /// Asks a node again, with a new operation.
-    pub fn repeat(
+    pub fn retry_unanswered(
         &mut self,
         now: Nanos,
-        repeat: &Retry,
+        retry: &Retry,
         workload: &mut Generators,
         out: &mut Vec<Action>,
     ) {
         let mut source = std::mem::take(&mut self.source);
         let draw = |workload: &mut Generators, client| {
-            if let Some(command) = &repeat.command {
+            if let Some(command) = &retry.command {
                 return Some(Drawn::wanted(command.clone()));
             }
             // A drawn value could equal one of a script, so only reads follow that.
-            let kind = repeat
+            let kind = retry
                 .kind
                 .filter(|it| !source.is_scripted() && workload.kinds(client).contains(it));
             let drawn = kind.and_then(|it| workload.draw(client, it, None));
@@ -66,7 +66,7 @@ impl Clients {
                 Some(Drawn::wanted(source.next(client, now, false, workload)?.operation))
             })
         };
-        self.direct(now, Some(&repeat.node), workload, draw, out);
+        self.direct(now, Some(&retry.node), workload, draw, out);
         self.source = source;
     }
 
