@@ -1,4 +1,8 @@
-//! The findings of a whole verdict: which are distinct failures, and which one leads.
+//! Lists the distinct failures of a verdict, the earliest first.
+//!
+//! One bug often violates several checks: a panic is an exit, an alarm in the log, and perhaps an outage.
+//! Soaks group runs by their failures and users accept them one by one, so each must appear once,
+//! without its consequences. The first one names the run in reports, and is the one that is shrunk.
 
 use std::collections::BTreeSet;
 
@@ -45,12 +49,9 @@ fn every_finding(verdict: &RunVerdict) -> Vec<Finding> {
     // If an alarm's text is part of an exit's message, both are the same crash, and share the
     // exit's signature.
     let exits = exits(&all);
-    let by_log = |exit: &Finding| exit.aliases.first().unwrap_or(&exit.signature).clone();
-    for Finding { signature, .. } in all.iter_mut().filter(|it| it.check.name == LOG_ALARMS) {
-        let exact = exits.iter().find(|exit| by_log(exit).cause() == signature.cause());
-        if let Some(exit) = exact.or_else(|| exits.iter().find(|it| by_log(it).has_part(signature)))
-        {
-            signature.clone_from(&exit.signature);
+    for alarm in all.iter_mut().filter(|finding| finding.check.name == LOG_ALARMS) {
+        if let Some(exit) = exit_with_text(&alarm.signature, &exits) {
+            alarm.signature.clone_from(&exit.signature);
         }
     }
 
@@ -61,6 +62,17 @@ fn every_finding(verdict: &RunVerdict) -> Vec<Finding> {
         }
     }
     all
+}
+
+/// The exit whose message is the alarm's text, or else contains it.
+fn exit_with_text<'a>(alarm: &Signature, exits: &'a [Finding]) -> Option<&'a Finding> {
+    // An exit that the tracer has located keeps the signature from its log as an alias.
+    fn in_log(exit: &Finding) -> &Signature {
+        exit.aliases.first().unwrap_or(&exit.signature)
+    }
+
+    let exact = exits.iter().find(|exit| in_log(exit).cause() == alarm.cause());
+    exact.or_else(|| exits.iter().find(|exit| in_log(exit).has_part(alarm)))
 }
 
 /// The distinct failures of a verdict, the earliest first, without mere consequences.

@@ -1,8 +1,10 @@
-//! The rule that decides whether a run tested anything. It is the same for every kind of client.
+//! Decides whether a run tested anything, so that an idle or fault-free run is never called valid.
 //!
-//! A run is valid only if a fault took effect, the nodes served under the faults, a write
-//! succeeded, and the system served again after the last heal. The first three are the check
-//! `vacuity`, and the last is `liveness`.
+//! An empty history is linearizable, and a partition that cut no connection breaks nothing. A run is
+//! therefore valid only if a fault took effect, the nodes served under the faults, a write succeeded,
+//! and the system served again after the last heal. The first three are the check `vacuity`, and the
+//! last is `liveness`. The rule is the same for every kind of client. Smaller omissions do not change
+//! the verdict, but are listed as not covered.
 //!
 //! A run without [`Service`] predates parts of the rule, and is judged without them.
 
@@ -53,82 +55,114 @@ pub fn judge(records: &Records<'_>) -> Tested {
     let has_faults = faults.iter().any(FaultEvent::shows_effect);
     let shortfall = Shortfall::of(manifest, activity, has_faults);
     let mut liveness = liveness::report(manifest, activity, &shortfall);
-    let is_rejected =
-        |kind: &&Kind| REJECTIONS.iter().any(|error| kind.first_error.ends_with(error));
-    if let Some(kind) = records.unserved(FAILURES_MIN).find(is_rejected)
-        && liveness.symptoms.iter().any(|it| it.is_proven)
+
+    // A system that rejects the workload as unsupported has not stopped making progress.
+    let rejected = records.unserved(FAILURES_MIN).find(|kind| is_rejected(kind));
+    if let Some(kind) = rejected
+        && liveness.symptoms.iter().any(|symptom| symptom.is_proven)
     {
         let reason = format!("the system does not support the workload: {}", never_succeeded(kind));
         liveness = Check::new(liveness::LIVENESS, CheckVerdict::Unknown, reason).into();
     }
-    let vacuity = records.history.map(|(tally, extent)| match extent {
-        Extent::Whole => records.vacuity(&tally),
-        Extent::UpTo { line } => {
+
+    let vacuity = match records.history {
+        None => None,
+        Some((tally, Extent::Whole)) => Some(records.vacuity(&tally)),
+        Some((_, Extent::UpTo { line })) => {
             let reason = format!("the history was read only up to line {line}: the budget ended");
-            Check::new("vacuity", CheckVerdict::Unknown, reason)
+            Some(Check::new("vacuity", CheckVerdict::Unknown, reason))
         }
-    });
+    };
     Tested { vacuity, liveness, not_covered: records.not_covered(&shortfall) }
+}
+
+fn is_rejected(kind: &Kind) -> bool {
+    REJECTIONS.iter().any(|error| kind.first_error.ends_with(error))
 }
 
 /// The fault groups that were injected without effect, if they are the only reason why the run is
 /// vacuous. A soak may exempt such a run from `--max-undecided`.
 fn ineffective_groups(counts: &Counts, min_ok: u64) -> Option<BTreeSet<&str>> {
-    let groups_with = |count: fn(&FaultCount) -> u64| {
-        let faults = counts.faults.iter().filter(|it| count(it) > 0);
-        BTreeSet::from_iter(faults.map(|it| vacuity::kind_of(&it.fault)))
-    };
-    let groups = &groups_with(|it| it.injected) - &groups_with(|it| it.effective);
+    let mut groups = BTreeSet::new();
+    for fault in counts.faults.iter().filter(|fault| fault.injected > 0) {
+        groups.insert(vacuity::kind_of(&fault.fault));
+    }
+    for fault in counts.faults.iter().filter(|fault| fault.effective > 0) {
+        groups.remove(vacuity::kind_of(&fault.fault));
+    }
+
     // Each of these groups contributes one reason.
-    (!groups.is_empty() && vacuity::vacuous(counts, min_ok).len() == groups.len()).then_some(groups)
+    let is_only_reason = vacuity::vacuous(counts, min_ok).len() == groups.len();
+    if is_only_reason && !groups.is_empty() { Some(groups) } else { None }
 }
 
-/// A reason why a run is vacuous, and its remedy.
-type Gap = (String, Option<&'static str>);
+/// A reason why a run is vacuous.
+struct Omission {
+    reason: String,
+    advice: &'static str,
+}
 
 impl Records<'_> {
     fn service(&self) -> Option<&Service> {
         self.manifest.internal.service.as_ref()
     }
 
+    fn has_commands(&self) -> bool {
+        self.manifest.internal.commands.is_some()
+    }
+
     fn vacuity(&self, tally: &Tally) -> Check {
+        // The counts of operations and of effective faults come first. Histories share that rule.
         let mut faults = fault_effects::required(&self.manifest.scenario, self.faults);
-        faults.retain(|it| !self.had_nothing_to_affect(it));
+        faults.retain(|fault| !self.had_nothing_to_affect(fault));
         let (ok, ok_invoked_after_first_effect) = (tally.ok, tally.ok_invoked_after_first_effect);
         let counts = Counts { ok, ok_invoked_after_first_effect, faults };
         let mut check = vacuity::check(&counts, self.manifest.scenario.min_ok);
-        if let Some(gap) = self.idle_commands() {
-            let mut to_do = "Commands must use the nodes, which WHITEWATER_NODES lists.".to_owned();
-            if !self.faults.is_empty() {
-                to_do += " Some must succeed after the first fault: try --faults none, then a longer \
-                          --fault-interval.";
+
+        // Test commands that exit with 0 count as operations, although they may have used no node.
+        if let Some(reason) = self.idle_commands() {
+            let advice = self.advice_for_idle_commands();
+            return Check::new(&check.name, CheckVerdict::Unknown, reason).with_advice(&advice);
+        }
+
+        let mut omissions = self.unwritten();
+        omissions.extend(self.missing_faults(check.verdict == CheckVerdict::Valid));
+        // If no operation succeeded after the first fault took effect, the counts already say so.
+        if ok_invoked_after_first_effect > 0
+            && let Some(reason) =
+                under_faults::starved(self.manifest, self.faults, tally.ok_under_faults)
+        {
+            let advice = "Give the system time to recover between faults: raise --fault-interval, \
+                          lower --fault-duration, or select fewer --faults.";
+            omissions.push(Omission { reason, advice });
+        }
+
+        let Some(first) = omissions.first() else {
+            if let Some(groups) = ineffective_groups(&counts, self.manifest.scenario.min_ok) {
+                check.evidence["ineffective_groups"] = serde_json::json!(groups);
             }
-            if self.manifest.scenario.mode != Mode::Lockstep {
-                to_do += " Only --mode lockstep sees UDP, and connections to a Unix socket.";
-            }
-            return Check::new(&check.name, CheckVerdict::Unknown, gap).with_advice(&to_do);
-        }
-        let mut gaps = self.unwritten();
-        gaps.extend(self.missing_faults(check.verdict == CheckVerdict::Valid));
-        // If no operation succeeded after the first fault took effect, `vacuity::check` has already
-        // reported it, so do not add a second reason.
-        let starved = under_faults::starved(self.manifest, self.faults, tally.ok_under_faults);
-        gaps.extend(starved.filter(|_| ok_invoked_after_first_effect > 0).map(|why| {
-            let to_do = "Give the system time to recover between faults: raise --fault-interval, \
-                         lower --fault-duration, or select fewer --faults.";
-            (why, Some(to_do))
-        }));
-        if let Some(to_do) = gaps.iter().find_map(|gap| gap.1) {
-            check = check.with_advice(to_do);
-        }
-        if !gaps.is_empty() {
-            let reasons = gaps.into_iter().map(|gap| gap.0).chain([check.reason]);
-            check.reason = Vec::from_iter(reasons.filter(|it| !it.is_empty())).join("; ");
-            check.verdict = CheckVerdict::Unknown;
-        } else if let Some(groups) = ineffective_groups(&counts, self.manifest.scenario.min_ok) {
-            check.evidence["ineffective_groups"] = serde_json::json!(groups);
-        }
+            return check;
+        };
+
+        check = check.with_advice(first.advice);
+        let mut reasons = Vec::from_iter(omissions.into_iter().map(|omission| omission.reason));
+        reasons.push(check.reason);
+        reasons.retain(|reason| !reason.is_empty());
+        check.reason = reasons.join("; ");
+        check.verdict = CheckVerdict::Unknown;
         check
+    }
+
+    fn advice_for_idle_commands(&self) -> String {
+        let mut advice = "Commands must use the nodes, which WHITEWATER_NODES lists.".to_owned();
+        if !self.faults.is_empty() {
+            advice += " Some must succeed after the first fault: try --faults none, then a longer \
+                       --fault-interval.";
+        }
+        if self.manifest.scenario.mode != Mode::Lockstep {
+            advice += " Only --mode lockstep sees UDP, and connections to a Unix socket.";
+        }
+        advice
     }
 
     /// Whether this is a peer-message fault in a cluster whose nodes exchange no messages.
@@ -140,27 +174,38 @@ impl Records<'_> {
 
     /// The reasons why the run is vacuous for lack of faults. `is_unreported` is true if
     /// `vacuity::check` has not already found the run vacuous.
-    fn missing_faults(&self, is_unreported: bool) -> Vec<Gap> {
+    fn missing_faults(&self, is_unreported: bool) -> Vec<Omission> {
+        let mut omissions = Vec::new();
+
+        // The user asked for something that this run could not do.
         let refused = fault_effects::refused_faults(&self.manifest.scenario.faults, self.faults);
-        let triggers = self.manifest.unsupported_triggers.iter().filter(|it| !refused.contains(it));
-        let trigger_to_do = "Give the trigger what it needs, or remove what waits for it. Triggers are \
-                             armed after the start; `whitewater list sites` finds the names of sites.";
-        let fault_to_do = "Give the fault what it needs, or remove it from --faults.";
-        let mut gaps = Vec::from_iter(refused.iter().map(|it| (it.clone(), Some(fault_to_do))));
-        gaps.extend(triggers.map(|it| (it.clone(), Some(trigger_to_do))));
+        for reason in &refused {
+            let advice = "Give the fault what it needs, or remove it from --faults.";
+            omissions.push(Omission { reason: reason.clone(), advice });
+        }
+        for reason in self.manifest.unsupported_triggers.iter().filter(|it| !refused.contains(it)) {
+            let advice = "Give the trigger what it needs, or remove what waits for it. Triggers are \
+                          armed after the start; `whitewater list sites` finds the names of sites.";
+            omissions.push(Omission { reason: reason.clone(), advice });
+        }
+        if !omissions.is_empty() || !is_unreported || self.manifest.quirks().no_service_evidence {
+            return omissions;
+        }
+
+        // Faults were due, but every one was skipped or had no effect.
         let counts = vacuity::count_faults(self.faults);
         let has_none = !counts.is_empty()
-            && counts.iter().all(|it| it.effective == 0 && !self.had_nothing_to_affect(it));
-        if has_none
-            && !self.manifest.quirks().no_service_evidence
-            && is_unreported
-            && gaps.is_empty()
-        {
-            let why =
-                fault_effects::all_skipped(self.faults).unwrap_or("no fault took effect".into());
-            gaps.push((why, Some("Select faults that this cluster admits, or --faults none.")));
+            && counts
+                .iter()
+                .all(|fault| fault.effective == 0 && !self.had_nothing_to_affect(fault));
+        if has_none {
+            omissions.push(Omission {
+                reason: fault_effects::all_skipped(self.faults)
+                    .unwrap_or("no fault took effect".into()),
+                advice: "Select faults that this cluster admits, or --faults none.",
+            });
         }
-        gaps
+        omissions
     }
 
     /// The reason why the run is vacuous, if the nodes served no test command under faults.
@@ -169,115 +214,144 @@ impl Records<'_> {
         self.manifest.times.healed_at?;
         let first_fault = under_faults::first_injection_ns(self.faults.iter()).unwrap_or(0);
         let has_worked = results.worked_until > first_fault;
-        match results.failures.last() {
-            _ if has_worked && self.manifest.internal.nodes_replied != Some(false) => None,
-            _ if results.worked == 0 && results.idle > 0 => Some(format!(
+        if has_worked && self.manifest.internal.nodes_replied != Some(false) {
+            return None;
+        }
+
+        if results.worked == 0 && results.idle > 0 {
+            return Some(format!(
                 "{} exited with 0, but no node sent data to them, other than HTTP 5xx responses",
                 plural(results.idle, "command")
-            )),
-            Some(failure) if !has_worked => {
-                Some(format!("no command succeeded under faults: {}", commands::describe(failure)))
-            }
-            _ => Some("no node sent data to a command under faults".to_owned()),
+            ));
         }
+        if !has_worked && let Some(failure) = results.failures.last() {
+            let failure = commands::describe(failure);
+            return Some(format!("no command succeeded under faults: {failure}"));
+        }
+        Some("no node sent data to a command under faults".to_owned())
     }
 
     /// The kinds of operation that failed at least this often, and never succeeded.
     fn unserved(&self, failures_min: u64) -> impl Iterator<Item = &Kind> {
         let (manifest, parts) = (self.manifest, parts::of(self.manifest));
         self.activity.kinds.iter().filter(move |kind| {
-            let is_exempt = match manifest.quirks().no_service_evidence {
-                false => {
-                    manifest.internal.commands.is_some() || manifest.untested.contains(&kind.name)
-                }
-                true => {
-                    manifest.internal.commands.is_some() || parts[kind.part].model == "cas-register"
-                }
+            let may_be_unsupported = if manifest.quirks().no_service_evidence {
+                parts[kind.part].model == "cas-register"
+            } else {
+                manifest.untested.contains(&kind.name)
             };
+            let is_exempt = may_be_unsupported || self.has_commands();
             kind.succeeded() == 0 && kind.failed() >= failures_min && !is_exempt
         })
     }
 
     /// The reasons why the run is vacuous because no write succeeded, or because a frequent kind of
     /// operation never succeeded.
-    fn unwritten(&self) -> Vec<Gap> {
-        let mut gaps = Vec::from_iter(self.unserved(FAILURES_MIN).map(never_succeeded));
-        let is_judged = !self.manifest.quirks().no_service_evidence
-            && self.manifest.internal.commands.is_none();
-        for (at, part) in parts::of(self.manifest).iter().enumerate() {
-            let kinds = self.activity.kinds.iter();
-            let mut writes = kinds.filter(|it| it.part == at && may_write(&it.name)).peekable();
-            let has_failed = writes.peek().is_some()
-                && writes.all(|it| it.before_heal.ok + it.after_heal.ok == 0);
-            if has_failed && is_judged && gaps.is_empty() {
-                gaps.push(format!("no write of the workload {} succeeded", part.workload));
+    fn unwritten(&self) -> Vec<Omission> {
+        let mut reasons = Vec::from_iter(self.unserved(FAILURES_MIN).map(never_succeeded));
+        if reasons.is_empty()
+            && let Some(workload) = self.workload_without_writes()
+        {
+            reasons.push(format!("no write of the workload {workload} succeeded"));
+        }
+
+        // Test commands may record a history of their own.
+        if let Some(service) = self.service() {
+            if have_all_writes_failed(service) {
+                reasons.push("no write in the commands' history succeeded".to_owned());
+            }
+            for kind in &self.activity.kinds {
+                let Kind { name, last_error, .. } = kind;
+                let failed = kind.failed();
+                if service.always_failed.contains(name) && failed >= FAILURES_NAMED {
+                    reasons
+                        .push(format!("all {failed} invocations of {name} failed ({last_error})"));
+                }
             }
         }
-        let kinds = self.service().into_iter().flat_map(|it| &it.history);
-        let writes = kinds.filter(|(name, _)| may_write(name));
-        let writes = Vec::from_iter(writes.flat_map(|(_, it)| [it.before_heal, it.after_heal]));
-        if writes.iter().all(|it| it.ok == 0) && writes.iter().any(|it| it.observed + it.failed > 0)
-        {
-            gaps.push("no write in the commands' history succeeded".to_owned());
-        }
-        let always_failed = self.activity.kinds.iter().filter(|kind| {
-            self.service().is_some_and(|it| it.always_failed.contains(&kind.name))
-                && kind.failed() >= FAILURES_NAMED
-        });
-        gaps.extend(always_failed.map(|it| {
-            format!("all {} invocations of {} failed ({})", it.failed(), it.name, it.last_error)
-        }));
-        let to_do =
+
+        let advice =
             "The history has the error of each operation, and `whitewater logs` the nodes' output.";
-        gaps.into_iter().map(|why| (why, Some(to_do))).collect()
+        reasons.into_iter().map(|reason| Omission { reason, advice }).collect()
+    }
+
+    /// The first workload that attempted writes, none of which succeeded.
+    fn workload_without_writes(&self) -> Option<String> {
+        if self.manifest.quirks().no_service_evidence || self.has_commands() {
+            return None;
+        }
+
+        for (at, part) in parts::of(self.manifest).iter().enumerate() {
+            let kinds = self.activity.kinds.iter();
+            let mut writes =
+                kinds.filter(|kind| kind.part == at && may_write(&kind.name)).peekable();
+            let has_tried = writes.peek().is_some();
+            if has_tried && writes.all(|kind| kind.before_heal.ok + kind.after_heal.ok == 0) {
+                return Some(part.workload.clone());
+            }
+        }
+        None
     }
 
     fn not_covered(&self, shortfall: &Shortfall) -> Vec<String> {
-        let (scenario, has_commands) =
-            (&self.manifest.scenario, self.manifest.internal.commands.is_some());
+        let scenario = &self.manifest.scenario;
         let mut limits = fault_effects::skipped_faults(scenario, self.faults);
         if self.manifest.internal.has_partial_episodes {
             limits.push("the parts of episodes that did not take place (see episodes.json)".into());
         }
 
+        // An old run has less evidence, and is only told what a new one would be vacuous for.
         let Some(service) = self.service() else {
-            limits.extend(
-                fault_effects::all_skipped(self.faults).filter(|_| scenario.fault.is_empty()),
-            );
-            let is_unobserved = has_commands && self.manifest.internal.nodes_replied.is_none();
-            limits.extend(is_unobserved.then(|| "whether the commands reached the nodes".into()));
+            if scenario.fault.is_empty() {
+                limits.extend(fault_effects::all_skipped(self.faults));
+            }
+            if self.has_commands() && self.manifest.internal.nodes_replied.is_none() {
+                limits.push("whether the commands reached the nodes".into());
+            }
             return limits;
         };
 
-        if vacuity::count_faults(self.faults).iter().any(|it| self.had_nothing_to_affect(it)) {
+        if vacuity::count_faults(self.faults).iter().any(|fault| self.had_nothing_to_affect(fault))
+        {
             limits.push("faults between nodes, which sent each other no messages".to_owned());
         }
-
-        let never = |kind: &Kind| format!("`{}`, which never succeeded", kind.name);
-        limits.extend(
-            self.unserved(FAILURES_NAMED).filter(|it| it.failed() < FAILURES_MIN).map(never),
-        );
-        let idle = self.activity.kinds.iter().filter(|kind| {
-            has_commands
-                && kind.succeeded() == 0
-                && kind.failed() > 0
-                && !service.served_again.contains(&kind.name)
-        });
-        limits.extend(
-            idle.map(|it| format!("{}, which never succeeded ({})", it.name, it.last_error)),
-        );
-
-        if has_commands && service.history.is_empty() {
-            limits
-                .push("whether the nodes accepted writes (the commands record no history)".into());
+        for kind in self.unserved(FAILURES_NAMED).filter(|kind| kind.failed() < FAILURES_MIN) {
+            limits.push(format!("`{}`, which never succeeded", kind.name));
         }
-        limits.extend(shortfall.untried.iter().map(|it| format!("{it} after the last heal")));
-        limits.extend(service.blind_spots.iter().map(|it| match it {
+
+        if self.has_commands() {
+            for kind in &self.activity.kinds {
+                let has_only_failed = kind.succeeded() == 0 && kind.failed() > 0;
+                if has_only_failed && !service.served_again.contains(&kind.name) {
+                    let Kind { name, last_error, .. } = kind;
+                    limits.push(format!("{name}, which never succeeded ({last_error})"));
+                }
+            }
+            if service.history.is_empty() {
+                let limit = "whether the nodes accepted writes (the commands record no history)";
+                limits.push(limit.into());
+            }
+        }
+
+        limits.extend(shortfall.untried.iter().map(|work| format!("{work} after the last heal")));
+        limits.extend(service.blind_spots.iter().map(|spot| match spot {
             BlindSpot::SharedLinks => "whether the commands reached the nodes".to_owned(),
             BlindSpot::UnixSocket => "whether the nodes replied on their Unix sockets".to_owned(),
         }));
         limits
     }
+}
+
+/// Whether the history of the test commands has writes, none of which succeeded.
+fn have_all_writes_failed(service: &Service) -> bool {
+    let (mut ok, mut failed) = (0, 0);
+    for (_, periods) in service.history.iter().filter(|(name, _)| may_write(name)) {
+        for outcomes in [periods.before_heal, periods.after_heal] {
+            ok += outcomes.ok;
+            failed += outcomes.observed + outcomes.failed;
+        }
+    }
+    ok == 0 && failed > 0
 }
 
 fn never_succeeded(kind: &Kind) -> String {

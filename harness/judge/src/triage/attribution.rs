@@ -1,5 +1,9 @@
 //! Decides whether a change introduced a failure, from runs of one scenario on both builds.
 //!
+//! A seed that fails only with the change proves little: any change of timing gives another
+//! execution, which may hit an old bug. So the scenario runs with fresh seeds on both builds, until
+//! the change fails significantly more often, or the base shows the same bug about as often.
+//!
 //! Only blame needs statistics. Its rule is a sequential probability ratio test (Wald, "Sequential Tests of Statistical
 //! Hypotheses", 1945) on the build of each failed run. If the rates are equal, half of the failures
 //! are the candidate's; under the alternative, nine of ten are. Its error bounds hold however often
@@ -46,6 +50,7 @@ pub enum Standing {
     Doubt,
     /// The base had no fair chance to show it.
     Uncompared,
+    /// A probable regression: the candidate fails clearly more often, but not yet significantly.
     Lead,
     Introduced,
 }
@@ -201,8 +206,13 @@ impl Trials {
             Some(_) => &mut self.by_pace[number % PACES.len()],
             None => &mut self.unpaired,
         };
-        candidate.into_iter().for_each(|it| rates.candidate.add(it));
-        base.into_iter().for_each(|it| rates.base.add(it));
+        if let Some(has_failed) = candidate {
+            rates.candidate.add(has_failed);
+        }
+        if let Some(has_failed) = base {
+            rates.base.add(has_failed);
+        }
+
         self.has_base_failed_alone |= candidate.zip(base) == Some((false, true));
         self.count += 1;
     }
@@ -222,13 +232,14 @@ impl Trials {
     /// [`Attribution::Introduced`] or [`Attribution::InBase`].
     pub fn decide(&self, standard: Standard) -> Result<Attribution, Open> {
         if self.is_significant(standard) {
-            return if self.depends_on_pace() {
-                Err(Open::Timing)
-            } else {
-                Ok(Attribution::Introduced)
-            };
+            // A changed timeout can move an old bug into the window of one scenario.
+            if self.depends_on_pace() {
+                return Err(Open::Timing);
+            }
+            return Ok(Attribution::Introduced);
         }
 
+        // The change is cleared only by positive evidence, for which the base must have run.
         let (score, base) = (self.score(), self.rates().base);
         if base.runs + self.unpaired.base.runs == 0 && self.unpaired.candidate.runs >= FAILURES_MIN
         {

@@ -1,4 +1,9 @@
-//! Known failures: the entries of a `--known` file, and the open bugs that a system file lists.
+//! Decides whether the failures of a run are known, and so do not fail a soak.
+//!
+//! A product with open bugs would fail every night. The user lists those in a `--known` file, and a
+//! system file may list more. An entry that matches too much hides new bugs, so every finding of a run
+//! must be matched by itself: by its signature, and optionally by its text and by the faults and
+//! operations that preceded it. [`Known::accept`] has the rule.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -190,6 +195,12 @@ fn may_accompany(cause: &Signature, other: &Signature) -> bool {
     !other.is_message() && other.check() != cause.check()
 }
 
+/// Whether a crash is the same but for a small change of its source line, as after an edit above it.
+fn has_moved(own: &Signature, found: &Signature) -> bool {
+    let (Some(from), Some(to)) = (own.line(), found.line()) else { return false };
+    from.abs_diff(to) <= LINES_MOVED_MAX && own.in_any_build().matches(found)
+}
+
 impl KnownFailure {
     pub fn applies_to(&self, cell: &str) -> bool {
         self.only.split_whitespace().all(|value| cell.split(' ').any(|it| it == value))
@@ -198,16 +209,12 @@ impl KnownFailure {
 
     /// Whether the finding has its signature, perhaps on a nearby source line.
     fn names(&self, cause: &StoredFinding) -> bool {
-        let has_moved = |own: &Signature, found: &Signature| {
-            let distance = own.line().zip(found.line()).map(|(from, to)| from.abs_diff(to));
-            distance.is_some_and(|it| it <= LINES_MOVED_MAX) && own.in_any_build().matches(found)
-        };
-
         cause.names().any(|found| {
-            self.pattern.shown_by.iter().any(|it| it.matches(found) || has_moved(it, found))
+            self.pattern.shown_by.iter().any(|own| own.matches(found) || has_moved(own, found))
         })
     }
 
+    /// Why it does not accept a finding that has its signature.
     fn refusal(&self, cause: &StoredFinding) -> Option<Refusal> {
         if !self.pattern.matches_reason(&cause.reason) {
             return Some(Refusal::Text);
@@ -216,6 +223,7 @@ impl KnownFailure {
             return Some(Refusal::Lacks(cause.steps.lack(&self.needs)));
         }
 
+        // A check lists only some of its findings. The others match only if nothing can differ.
         let do_repeats_match =
             self.pattern.contains.is_empty() && cause.common_steps().meet(&self.needs);
         match cause.omitted {
@@ -227,6 +235,16 @@ impl KnownFailure {
 
     fn matches(&self, cause: &StoredFinding) -> bool {
         self.names(cause) && self.refusal(cause).is_none()
+    }
+
+    /// Whether it matches one of a run's `findings`, and lists the check of `other` in `may_violate`.
+    fn tolerates(&self, other: &StoredFinding, findings: &[&StoredFinding]) -> bool {
+        if !self.pattern.may_violate.iter().any(|check| other.signature.is_of(check)) {
+            return false;
+        }
+        findings
+            .iter()
+            .any(|cause| may_accompany(&cause.signature, &other.signature) && self.matches(cause))
     }
 
     /// Whether it has no signature, and accepts these findings of these checks.
@@ -486,28 +504,25 @@ impl Known {
         reason: &str,
         cell: &str,
     ) -> Acceptance<'a> {
-        let part = |&cause: &&'a StoredFinding| {
-            let accompanies = |known: &KnownFailure| {
-                let explains = |it: &&StoredFinding| {
-                    may_accompany(&it.signature, &cause.signature) && known.matches(it)
-                };
-                known.pattern.may_violate.iter().any(|check| cause.signature.is_of(check))
-                    && findings.iter().any(explains)
-            };
-            let own = self.latest(cell, |known| known.matches(cause));
-            Part { cause: Some(cause), entry: own.or_else(|| self.latest(cell, accompanies)) }
-        };
-        let mut parts = Vec::from_iter(findings.iter().map(part));
+        let mut parts = Vec::new();
+        for &cause in findings {
+            let entry = self
+                .latest(cell, |known| known.matches(cause))
+                .or_else(|| self.latest(cell, |known| known.tolerates(cause, findings)));
+            parts.push(Part { cause: Some(cause), entry });
+        }
         if parts.is_empty() && !violated.is_empty() {
             parts.push(Part { cause: None, entry: None });
         }
 
         let by_checks = self.by_checks(&parts, violated, reason, cell);
         for part in &mut parts {
-            let is_whole = part.cause.is_none_or(|it| it.omitted != Some(Omitted::Findings));
-            part.entry = part.entry.or(by_checks).filter(|_| is_whole);
+            // No entry can accept findings that the check had no room to list.
+            let has_unlisted = part.cause.is_some_and(|it| it.omitted == Some(Omitted::Findings));
+            part.entry = if has_unlisted { None } else { part.entry.or(by_checks) };
         }
 
+        // The run is accepted only if every part is, and only until the first of their entries expires.
         let entries: Option<Vec<usize>> = parts.iter().map(|part| part.entry).collect();
         let entry = entries.into_iter().flatten().min_by_key(|entry| self.failure[*entry].expiry());
         Acceptance { entry, parts }

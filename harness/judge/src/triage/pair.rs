@@ -1,4 +1,9 @@
-//! Compares the findings of one scenario and seed on two builds: a candidate and its base.
+//! Compares the findings of one scenario and seed on two builds: a change (the candidate) and its base.
+//!
+//! With `--base`, a failure that the base has too is not the change's fault. But an open bug and a new
+//! one can share a signature, so findings are compared one by one, by their keys and the history around
+//! them. And the base's run clears nothing if it ended early or skipped the check. A finding that the
+//! base lacks is only a suspect: [`super::attribution`] decides on it, from further seeds.
 
 use std::collections::BTreeSet;
 
@@ -122,26 +127,32 @@ impl Side {
         }
 
         // A failure that both runs have did not keep the other one from showing the symptom.
-        let own = self.findings.iter().map(|it| &it.symptom).filter(|it| other.count(it) == 0);
-        let rivals = own.filter(|it| !it.is_kind_of(symptom) && !it.is_beside(symptom));
-        let signature = &symptom.signature;
-        if let Some(reworded) = rivals.clone().find(|it| it.signature.resembles(signature)) {
-            return Err(format!("it fails with `{}`", reworded.signature.masked()));
+        let mut others = Vec::new();
+        for ComparedFinding { symptom: own, .. } in &self.findings {
+            if other.count(own) == 0 && !own.is_kind_of(symptom) && !own.is_beside(symptom) {
+                others.push(&own.signature);
+            }
         }
 
-        let is_checked = signature.is_race() || self.decided.contains(signature.check());
-        let run = Observation {
-            failures: rivals.map(|it| Failure::rejected(&it.signature)).collect(),
-            undecided: BTreeSet::from_iter((!is_checked).then(|| signature.check().to_owned())),
-            ..Observation::default()
-        };
+        // A reworded message gives the same bug another signature.
+        let signature = &symptom.signature;
+        if let Some(reworded) = others.iter().find(|own| own.resembles(signature)) {
+            return Err(format!("it fails with `{}`", reworded.masked()));
+        }
+
+        // Whether the run is a pass for this signature follows the rule of regression tests.
+        let mut run = Observation::default();
+        run.failures.extend(others.into_iter().map(Failure::rejected));
+        if !signature.is_race() && !self.decided.contains(signature.check()) {
+            run.undecided.insert(signature.check().to_owned());
+        }
         let lacks_detector = signature.is_race() && !self.detects_races;
-        match (Wanted { lacks_detector, ..Wanted::exactly(Failure::rejected(signature)) })
-            .classify(&run)
-        {
+        let wanted = Wanted { lacks_detector, ..Wanted::exactly(Failure::rejected(signature)) };
+
+        match wanted.classify(&run) {
             Trial::Pass => self.handicap(other).map_or(Ok(false), Err),
-            Trial::NoEvidence(Doubt::HiddenBy(it)) => {
-                Err(format!("it fails with `{}`", it.masked()))
+            Trial::NoEvidence(Doubt::HiddenBy(hiding)) => {
+                Err(format!("it fails with `{}`", hiding.masked()))
             }
             _ => Err(format!("it was not checked for `{}`", signature.masked())),
         }
@@ -192,6 +203,7 @@ pub enum Step {
     Shared,
 }
 
+/// The runs of one scenario and seed on both builds.
 #[derive(Clone, Debug, Default)]
 pub struct Pair {
     pub candidate: Side,
@@ -258,18 +270,19 @@ impl Pair {
 
     /// Whether a `later` run has what this pair's base lacked.
     pub fn is_closed_by(&self, symptom: &Symptom, later: &Side) -> bool {
-        self.suspect(symptom).is_some_and(|finding| match self.base.has(finding) {
-            true if self.gap(symptom) == Some(Gap::Fewer) => {
-                later.count(symptom) >= self.threshold(symptom)
-            }
-            true if finding.onset.is_some() => {
-                later.findings.iter().any(|it| finding.recurs_as_early(it))
-            }
-            true => Pair { candidate: self.candidate.clone(), base: later.clone() }
-                .gap(symptom)
-                .is_none(),
-            false => later.has(finding),
-        })
+        let Some(finding) = self.suspect(symptom) else { return false };
+        if !self.base.has(finding) {
+            return later.has(finding);
+        }
+
+        // The base had it too, but less often, later, or after another history.
+        if self.gap(symptom) == Some(Gap::Fewer) {
+            later.count(symptom) >= self.threshold(symptom)
+        } else if finding.onset.is_some() {
+            later.findings.iter().any(|other| finding.recurs_as_early(other))
+        } else {
+            Pair { candidate: self.candidate.clone(), base: later.clone() }.gap(symptom).is_none()
+        }
     }
 
     /// The number of findings with which a run of this scenario counts as failed. An open bug that

@@ -49,10 +49,12 @@ impl Recurrence {
     /// `looks` counts the series of passes that have had the chance to end this failure, with this one.
     pub fn of_sample(before: Option<Rate>, sample: Sample, looks: u32) -> Recurrence {
         let (now, needed) = (sample.decided, needed_at(before, looks));
-        let presence = match needed {
-            _ if now.failed > 0 => Presence::Present,
-            Some(needed) if now.runs >= needed => Presence::Gone,
-            _ => Presence::Undecided,
+        let presence = if now.failed > 0 {
+            Presence::Present
+        } else if needed.is_some_and(|needed| now.runs >= needed) {
+            Presence::Gone
+        } else {
+            Presence::Undecided
         };
 
         Recurrence { presence, before, now, needed, has_lookalike: false, is_same_build: false }
@@ -80,13 +82,16 @@ impl Recurrence {
     /// Withholds [`Presence::Gone`] if the `runs` with a similar failure could account for the earlier
     /// rate. A reworded message gives the same bug another signature.
     fn despite_lookalikes(self, runs: u32) -> Recurrence {
+        if self.presence == Presence::Present {
+            return self;
+        }
+
         let share =
             f64::from(runs) * f64::from(2 * RARER) / (f64::from(runs) + f64::from(self.now.runs));
-        match self.presence != Presence::Present && share > self.before.map_or(0.0, |it| it.share())
-        {
-            true => Recurrence { presence: Presence::Undecided, has_lookalike: true, ..self },
-            false => self,
+        if share > self.before.map_or(0.0, |rate| rate.share()) {
+            return Recurrence { presence: Presence::Undecided, has_lookalike: true, ..self };
         }
+        self
     }
 }
 
@@ -102,12 +107,18 @@ pub fn needed(before: Option<Rate>) -> Option<u32> {
 /// looks add up to less than twice that of the first.
 fn needed_at(before: Option<Rate>, looks: u32) -> Option<u32> {
     let Some(Rate { failed, runs }) = before else { return Some(NEEDED_WITHOUT_RATE) };
+    if failed == 0 {
+        return None;
+    }
+
     let mut p_value = 1.0;
-    let passes = (1..PASSES_MAX).take_while(|_| failed > 0).find(|passes| {
-        p_value *= 1.0 - f64::from(failed) / (f64::from(runs) + f64::from(*passes));
-        p_value <= SIGNIFICANCE / f64::from(looks.max(1))
-    })?;
-    Some((passes * RARER).max(NEEDED_MIN))
+    for passes in 1..PASSES_MAX {
+        p_value *= 1.0 - f64::from(failed) / (f64::from(runs) + f64::from(passes));
+        if p_value <= SIGNIFICANCE / f64::from(looks.max(1)) {
+            return Some((passes * RARER).max(NEEDED_MIN));
+        }
+    }
+    None
 }
 
 /// `it recurs in 0 of 40, and it failed 9 of 20 before`, and what is lacking for a decision.

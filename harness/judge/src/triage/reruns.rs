@@ -1,7 +1,7 @@
-//! Decides whether the failures of an earlier build are fixed, in a soak that has tested several.
+//! Decides whether the failures of an earlier build are fixed, when a soak is resumed after a rebuild.
 //!
-//! A new digest proves nothing: a comment changes it, too. A failure counts until its seeds were
-//! rerun on the current build, and [`super::recurrence`] finds it gone.
+//! A new binary proves nothing: a comment changes it, too. A failure still fails the soak until its
+//! seeds were rerun on the current build, and [`super::recurrence`] finds it gone.
 
 use std::collections::BTreeSet;
 
@@ -45,8 +45,12 @@ impl Night {
     /// Whether the failures of one group are gone. `None` unless all their seeds were rerun on a later
     /// build, and none failed so again.
     pub fn after_reruns(&self, group: &[&Occurrence]) -> Option<Recurrence> {
-        let first =
-            group.first().filter(|_| group.iter().all(|it| self.reruns(it).next().is_some()))?;
+        let first = group.first()?;
+        if group.iter().any(|failed| self.reruns(failed).next().is_none()) {
+            return None;
+        }
+
+        // The earlier rate comes from all decided runs of the builds that failed.
         let builds = BTreeSet::from_iter(group.iter().map(|it| (it.cell, &it.build)));
         let faulty = self.decided().filter(|(kind, _)| builds.contains(&(kind.cell, &kind.build)));
 
@@ -59,6 +63,7 @@ impl Night {
             ..first.wanted()
         };
 
+        // Runs that the soak steered away from failures can show this one, but not its absence.
         let own = BTreeSet::from_iter(group.iter().map(|it| it.run));
         let sample = wanted.sample(&self.runs(|kind, run| match kind.source {
             _ if builds.iter().all(|(cell, _)| *cell != kind.cell) => None,
@@ -66,7 +71,10 @@ impl Night {
             Source::Random | Source::Steered | Source::Rerun => Some(Role::Independent),
             Source::Damped | Source::Retry | Source::Experiment => Some(Role::Biased),
         }));
-        (sample.decided.failed == 0).then(|| Recurrence::of_sample(Some(before), sample, 1))
+        if sample.decided.failed > 0 {
+            return None;
+        }
+        Some(Recurrence::of_sample(Some(before), sample, 1))
     }
 
     /// Decided runs and reruns of the current builds; `None` in a merge.

@@ -1,4 +1,8 @@
-//! Classifies a run as a recurrence of a failure, a pass, or no evidence.
+//! Says what one run shows about a given failure: that it recurs, that it is absent, or nothing.
+//!
+//! "Fixed" must not follow from a run that had no chance to fail. Another crash may have ended the run
+//! first, the check may be undecided, or no fault may have taken effect. Regression tests, soaks,
+//! `replay --variants` and `--base` all count a run as a pass only by [`Wanted::classify`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -126,14 +130,22 @@ impl Wanted {
             return Trial::Recurrence;
         }
 
-        let hiding = run.failures.iter().map(|it| &it.signature).find(|it| self.is_hidden_by(it));
-        let undecided = run.undecided.iter().find(|it| self.depends_on(it));
-        let doubt = (run.has_harness_failure.then_some(Doubt::HarnessFailure))
-            .or(self.lacks_detector.then_some(Doubt::NoRaceDetector))
-            .or(hiding.map(Doubt::HiddenBy))
-            .or(undecided.map(|it| Doubt::Undecided(it)))
-            .or(run.lacks_effect.then_some(Doubt::NoEffect));
-        doubt.map_or(Trial::Pass, Trial::NoEvidence)
+        if run.has_harness_failure {
+            return Trial::NoEvidence(Doubt::HarnessFailure);
+        }
+        if self.lacks_detector {
+            return Trial::NoEvidence(Doubt::NoRaceDetector);
+        }
+        if let Some(other) = run.failures.iter().find(|other| self.is_hidden_by(&other.signature)) {
+            return Trial::NoEvidence(Doubt::HiddenBy(&other.signature));
+        }
+        if let Some(check) = run.undecided.iter().find(|check| self.depends_on(check)) {
+            return Trial::NoEvidence(Doubt::Undecided(check));
+        }
+        if run.lacks_effect {
+            return Trial::NoEvidence(Doubt::NoEffect);
+        }
+        Trial::Pass
     }
 
     fn recurs_in(&self, run: &Observation) -> bool {
@@ -165,27 +177,32 @@ impl Wanted {
         }
     }
 
-    pub fn sample(&self, runs: &Runs) -> Sample {
+    /// Whether another failure may be the wanted one with a reworded message.
+    fn resembles(&self, other: &Failure) -> bool {
+        // A test has no record of its build's other failures, but an entry declares one to be distinct.
+        if self.is_test && other.is_known() {
+            return false;
+        }
+        self.signatures().iter().any(|wanted| wanted.resembles(&other.signature))
+    }
+
+    /// Whether another failure may have taken the place of the wanted one.
+    fn may_be_replaced_by(&self, other: &Failure, of_own_seed: &[&Observation]) -> bool {
         // A new crash may precede the wanted failure in just those runs that would have it. If so, it
         // does that under the failure's own seed too.
-        let own = Vec::from_iter(
-            runs.keys().filter(|(role, _)| *role == Role::OwnSeed).map(|(_, run)| run),
-        );
-        let is_cleared = |other: &Failure| {
-            !own.is_empty() && own.iter().all(|run| !run.failures.contains(other))
-        };
-        let is_suspect = |other: &Failure| {
-            let shares_check =
-                self.signatures().iter().any(|it| it.check() == other.signature.check());
-            let may_replace =
-                self.is_hidden_by(&other.signature) || shares_check && !other.is_known();
-            may_replace && !is_cleared(other)
-        };
-        // A test has no record of its build's other failures, but an entry declares one to be distinct.
-        let resembles = |other: &Failure| {
-            !(self.is_test && other.is_known())
-                && self.signatures().iter().any(|it| it.resembles(&other.signature))
-        };
+        if !of_own_seed.is_empty() && of_own_seed.iter().all(|run| !run.failures.contains(other)) {
+            return false;
+        }
+
+        let check = other.signature.check();
+        let shares_check = self.signatures().iter().any(|wanted| wanted.check() == check);
+        self.is_hidden_by(&other.signature) || shares_check && !other.is_known()
+    }
+
+    /// Counts the recurrences and the passes of many runs.
+    pub fn sample(&self, runs: &Runs) -> Sample {
+        let of_own_seed = runs.keys().filter(|(role, _)| *role == Role::OwnSeed);
+        let of_own_seed = Vec::from_iter(of_own_seed.map(|(_, run)| run));
 
         let mut sample = Sample::default();
         for ((role, run), &count) in runs {
@@ -196,9 +213,9 @@ impl Wanted {
             }
 
             let mut new = run.failures.iter().filter(|it| !self.companions.contains(&it.signature));
-            if new.clone().any(resembles) {
+            if new.clone().any(|other| self.resembles(other)) {
                 sample.lookalikes += count;
-            } else if new.any(is_suspect) {
+            } else if new.any(|other| self.may_be_replaced_by(other, &of_own_seed)) {
                 sample.suspects += count;
             } else if trial == Trial::Pass && *role != Role::Biased {
                 sample.decided.runs += count;

@@ -1,4 +1,8 @@
-//! The outcome of a soak, and whether one without failures has tested enough to pass.
+//! Decides the outcome of a soak, which is its exit code.
+//!
+//! A soak without failures does not pass by that alone: its runs may have been undecided, cut short by
+//! a known crash, or free of faults. It passes only if it also meets the [`Criteria`], so that a green
+//! night means that something was tested.
 
 use judge::triage::attribution::Standing;
 use judge::triage::known::Day;
@@ -91,6 +95,7 @@ impl Criteria {
             return Some(problem);
         }
 
+        // Some runs test too little by chance, or because a search chose their faults.
         let exempt = Criteria::searched_runs(tally) + self.ineffective_runs(tally);
         let open = undecided + tally.known_undecided - exempt;
         if open as f64 > self.undecided_max * (runs - exempt) as f64 {
@@ -108,6 +113,7 @@ impl Criteria {
             ));
         }
 
+        // An accepted crash early in a run leaves the rest of it untested.
         let untested = tally.untested_runs();
         if untested as f64 > self.undecided_max.max(UNTESTED_MAX) * runs as f64 {
             let failures = if tally.suspicions.is_some() { "failures" } else { "known failures" };
@@ -117,6 +123,7 @@ impl Criteria {
             ));
         }
 
+        // Runs of an earlier build say nothing about this one.
         let decided = runs - undecided - harness_failed - untested;
         let decided = tally.night.decided_current().unwrap_or(decided);
         if decided < self.runs_min {
@@ -142,32 +149,43 @@ impl Criteria {
         }
 
         let (empty, cells) = (tally.cells_undecided(), tally.cells.len());
-        (is_complete && self.undecided_max < 1.0 && empty > 0)
-            .then(|| format!("{empty} of {cells} combinations have no decided run"))
+        if is_complete && self.undecided_max < 1.0 && empty > 0 {
+            return Some(format!("{empty} of {cells} combinations have no decided run"));
+        }
+        None
     }
 }
 
 impl Tally {
     /// The outcome on the given day. `is_complete` is as for [`Criteria::unmet`].
     pub fn outcome(&self, today: Day, criteria: Criteria, is_complete: bool) -> Outcome {
-        let has = |presence| self.groups.values().any(|it| self.presence(it, today) == presence);
         let change = self.suspicions.as_ref();
-        let is_blamed = change.is_some_and(|it| it.has(Standing::Introduced));
-        let is_cleared = change
-            .is_none_or(|all| all.signatures().all(|it| all.passes(it, criteria.allows_doubts)));
 
-        if has(Presence::Present) || is_blamed {
-            Outcome::Failed
-        } else if self.counts.harness_failed > 0 {
-            Outcome::HarnessFailed
-        } else if has(Presence::Undecided)
-            || !is_cleared
-            || criteria.unmet(self, is_complete).is_some()
-        {
-            Outcome::Undecided
-        } else {
-            Outcome::Passed
+        // A failure is reported even if the soak has tested too little.
+        let is_blamed = change.is_some_and(|change| change.has(Standing::Introduced));
+        if is_blamed || self.has_failure(Presence::Present, today) {
+            return Outcome::Failed;
         }
+        if self.counts.harness_failed > 0 {
+            return Outcome::HarnessFailed;
+        }
+
+        // A failure of an earlier build, or one that the base lacked, must be cleared by evidence.
+        let is_cleared = change.is_none_or(|change| {
+            change.signatures().all(|signature| change.passes(signature, criteria.allows_doubts))
+        });
+        if !is_cleared || self.has_failure(Presence::Undecided, today) {
+            return Outcome::Undecided;
+        }
+
+        match criteria.unmet(self, is_complete) {
+            Some(_) => Outcome::Undecided,
+            None => Outcome::Passed,
+        }
+    }
+
+    fn has_failure(&self, presence: Presence, today: Day) -> bool {
+        self.groups.values().any(|group| self.presence(group, today) == presence)
     }
 }
 

@@ -1,17 +1,13 @@
-//! `liveness`: after the last heal the system served again.
+//! The check `liveness`: after the last heal, the system served again.
 //!
-//! The coordinator records the conditions that it can observe, such as a missing leader. The others
-//! follow from the history. An unmet condition is a violation only if the system is to blame.
+//! It has three sources. The coordinator records the conditions that it awaited in vain, such as a
+//! leader. Its failure detector records the requests that a node left unanswered. And [`Shortfall`]
+//! compares what succeeded before the heal with what succeeded after it. Each becomes a symptom, which
+//! is a violation only if neither the host, the test nor the system's design can be the cause.
 
-use std::collections::BTreeMap;
-
-use cluster::manifest::LivenessFailure::{self, ClosedPort, RefusedOperation, UnresponsiveNode};
-use cluster::manifest::{
-    Absences, Manifest, Part, Periods, Response, Responses, Service, Silence, UnfinishedStep,
-    Unhealthy,
-};
+use cluster::manifest::LivenessFailure::{self, UnresponsiveNode};
+use cluster::manifest::{Manifest, Service, Silence, UnfinishedStep};
 use cluster::nemesis::schedule::heuristics::Heuristic;
-use cluster::words::plural;
 use protocol::NodeId;
 use results::evidence::Evidence;
 use results::manifest::Recovery;
@@ -19,230 +15,18 @@ use results::scenario::Mode;
 use results::{Check, CheckVerdict};
 use serde_json::json;
 
+pub use super::shortfall::Shortfall;
 use super::wait::{later_wait, why_undecided};
 use super::{QUOTED_MAX, Report, Scope, Symptom};
 use crate::compat;
 use crate::finding::Finding;
-use crate::run::activity::{Activity, Kind};
-use crate::run::parts;
+use crate::run::activity::Activity;
 
 /// The check that a healed cluster makes progress.
 pub const LIVENESS: &str = "liveness";
 
 /// A field of the check's evidence, set if every node was running at the end of the recovery.
 pub const WERE_ALL_RUNNING: &str = "were_all_running";
-
-/// An operation kind with fewer failures than this counts as untried. Blaming the system takes
-/// `FAILURES_TO_BLAME` failures.
-const FAILURES_MIN: u64 = 3;
-const FAILURES_TO_BLAME: u64 = 20;
-
-/// The harness may learn of a passed health check this much later.
-const HEALTH_DELAY_NS: u64 = 1_500_000_000;
-
-/// The unmet conditions of one node, or of the cluster.
-type Conditions = Vec<(LivenessFailure, String)>;
-
-/// Work that succeeded before the last heal, and not after it.
-#[derive(Default)]
-pub struct Shortfall {
-    /// The conditions for which the system is to blame, by node.
-    blamed: BTreeMap<Option<NodeId>, Conditions>,
-    /// The conditions that may also be due to the system's design or to a mistake in the test.
-    doubts: BTreeMap<Option<NodeId>, Vec<String>>,
-    /// The operation kinds with too few attempts for a verdict.
-    pub untried: Vec<String>,
-}
-
-impl Shortfall {
-    /// `has_faults`: whether a fault took effect.
-    pub fn of(manifest: &Manifest, activity: &Activity, has_faults: bool) -> Shortfall {
-        let mut shortfall = Shortfall::default();
-        let (Some(service), Some(recovery)) = (&manifest.internal.service, &manifest.recovery)
-        else {
-            return shortfall;
-        };
-        if manifest.internal.commands.is_none() {
-            let parts = parts::of(manifest);
-            let is_built_in = |it: &Part| workloads::catalogue::named(&it.workload).is_some();
-            for kind in &activity.kinds {
-                shortfall.add_operation(kind, is_built_in(&parts[kind.part]));
-            }
-            shortfall.add_keys(&activity.unreadable_keys);
-            shortfall.add_nodes(service, false, parts.iter().all(is_built_in));
-        } else {
-            // Allow at least twice the initial startup time, because a restart may take longer than
-            // the first start. A vain wait for `setup_complete` is not part of that time.
-            let ready_ns = manifest.times.ready.unwrap_or(0);
-            let has_waited = ready_ns >= cluster::time::nanos(manifest.scenario.start_limit.0);
-            let start_ns = service.nodes_ready_ns.filter(|_| has_waited).unwrap_or(ready_ns);
-            let is_dead = service.served_again.is_empty() && recovery.waited_ns / 2 >= start_ns;
-            shortfall.add_commands(service, &activity.kinds, is_dead);
-        }
-        shortfall.add_absences(&service.absences, recovery.waited_ns, manifest.times.first_fault);
-        if shortfall.blamed.is_empty() && shortfall.doubts.is_empty() {
-            // If no command ever worked, the run is vacuous instead.
-            let had_worked = manifest.internal.commands.as_ref().is_some_and(|it| it.worked > 0);
-            if service.is_late {
-                shortfall.doubt("the nodes served again only after the recovery limit".into());
-            } else if had_worked && has_faults && service.served_again.is_empty() {
-                let why = "no command both used a node and succeeded after the last heal";
-                shortfall.doubt(why.into());
-            }
-        }
-        shortfall
-    }
-
-    fn add(
-        &mut self,
-        is_blamed: bool,
-        node: Option<&NodeId>,
-        failure: LivenessFailure,
-        why: String,
-    ) {
-        match is_blamed {
-            true => self.blamed.entry(node.cloned()).or_default().push((failure, why)),
-            false => self.doubts.entry(node.cloned()).or_default().push(why),
-        }
-    }
-
-    fn doubt(&mut self, why: String) {
-        self.doubts.entry(None).or_default().push(why);
-    }
-
-    /// Records an operation kind that no longer succeeds after the last heal. A user's workload may
-    /// exhaust a resource, after which the system is right to refuse requests. The system is
-    /// therefore blamed only if the workload is built in.
-    fn add_operation(&mut self, kind: &Kind, is_built_in: bool) {
-        let Kind { name, before_heal, after_heal, last_error, .. } = kind;
-        if before_heal.succeeded() == 0 || after_heal.ok > 0 {
-            return;
-        }
-        match after_heal.failed {
-            _ if after_heal.observed > 0 => {
-                let has_ceased = !is_built_in && before_heal.ok > 0 && name != "cas";
-                self.untried.extend(has_ceased.then(|| format!("a successful `{name}`")));
-            }
-            0 => {}
-            1..FAILURES_MIN => self.untried.push(format!("`{name}`")),
-            failed => self.add(
-                is_built_in && failed >= FAILURES_TO_BLAME,
- None,               RefusedOperation,
-                format!("none of {failed} operations `{name}` succeeded after the last heal ({last_error})"),
-            ),
-        }
-    }
-
-    fn add_keys(&mut self, unreadable: &[String]) {
-        if let Some(first) = unreadable.first() {
-            let keys = plural(unreadable.len() as u64, "key");
-            self.doubt(format!(
-                "after the last heal, every operation failed on {keys}, such as {first}"
-            ));
-        }
-    }
-
-    /// A restart may take longer than the first start, so it gets twice that time. A closed port
-    /// never blames the system, because a standby may listen only when it is active.
-    fn add_absences(&mut self, absences: &Absences, waited_ns: u64, first_fault: Option<u64>) {
-        for Unhealthy { node, first_ns, latest_first_ns, output } in &absences.unhealthy {
-            // Some health checks pass only on the active node.
-            let undisturbed_until = first_fault.unwrap_or(u64::MAX).max(*first_ns);
-            let may_be_standby =
-                latest_first_ns.saturating_sub(HEALTH_DELAY_NS) > undisturbed_until;
-
-            let why = format!("{node} has not passed its health check again: {output}");
-            self.add(
-                waited_ns / 2 >= *first_ns && !may_be_standby,
-                Some(node),
-                UnresponsiveNode,
-                why,
-            );
-        }
-        self.add_closed(&absences.closed, false);
-
-        let unchecked = absences.unchecked.iter().chain(&absences.never_healthy);
-        self.untried.extend(unchecked.map(|node| format!("the health of {node}")));
-        self.untried.extend(absences.standbys.iter().map(|node| format!("an open port of {node}")));
-    }
-
-    fn add_closed(&mut self, nodes: &[NodeId], is_blamed: bool) {
-        for node in nodes {
-            let why = format!("{node} listened before the faults, and no longer does");
-            self.add(is_blamed, Some(node), ClosedPort, why);
-        }
-    }
-
-    fn add_nodes(&mut self, service: &Service, has_commands: bool, is_built_in: bool) {
-        // A backup may ignore requests by design, but then only the primary answers. If several
-        // nodes answer, a silent node is therefore suspect.
-        let do_others_answer = service.nodes.have_several(Response::Refused);
-        for (node, responses) in service.nodes.missing().filter(|it| !service.closed.contains(it.0))
-        {
-            let Responses { after_heal, is_bound, .. } = *responses;
-            let is_expected = do_others_answer || is_bound || has_commands;
-            let condition = match after_heal {
-                Response::Silent if is_expected => {
-                    "answered before the last heal, and not after it"
-                }
-                Response::Refused => "served its clients before the last heal, and not after it",
-                _ => {
-                    self.untried.push(format!("an answer from {node}"));
-                    continue;
-                }
-            };
-            let is_blamed = is_bound && is_built_in && do_others_answer;
-            self.add(is_blamed, Some(node), UnresponsiveNode, format!("{node} {condition}"));
-        }
-    }
-
-    /// `is_dead`: no command was served after the last heal, although the wait was at least twice
-    /// the cluster's startup time.
-    fn add_commands(&mut self, service: &Service, kinds: &[Kind], is_dead: bool) {
-        for Kind { name, before_heal, after_heal, last_error, .. } in kinds {
-            let is_due = service.repeatable.contains(name) && before_heal.ok > 0;
-            match after_heal.failed {
-                _ if !is_due || service.served_again.contains(name) => {}
-                0 => self.untried.push(name.clone()),
-                // Do not blame the system, even if the command got no reply: the command may be a
-                // blocking read for which no data is left.
-                failed => self.doubt(format!(
-                    "{name} did not succeed in {} after the last heal ({last_error})",
-                    plural(failed, "invocation")
-                )),
-            }
-        }
-        if service.is_unanswered && !self.doubts.is_empty() {
-            self.doubt("no node answered a command".to_owned());
-        }
-
-        // A node with a closed port may be a standby that listens only when it is active. It is
-        // therefore not blamed while another node listens and no command fails.
-        let has_failed = kinds.iter().any(|it| it.after_heal.failed > 0);
-        let is_dead = is_dead && (has_failed || service.open_ports == 0);
-        self.add_closed(&service.closed, is_dead);
-
-        for name in service.stuck.difference(&service.served_again) {
-            if !service.repeatable.contains(name) {
-                self.untried.push(name.clone());
-            } else if !kinds
-                .iter()
-                .any(|it| it.name == *name && it.before_heal.ok > 0 && it.after_heal.failed > 0)
-            {
-                self.doubt(format!("{name} got no reply after the last heal"));
-            }
-        }
-
-        if !service.is_unanswered || self.doubts.is_empty() {
-            self.add_nodes(service, true, false);
-        }
-        for (name, Periods { before_heal, after_heal }) in service.history.clone() {
-            let last_error = "in the commands' history".to_owned();
-            let kind = Kind { name, before_heal, after_heal, last_error, ..Kind::default() };
-            self.add_operation(&kind, false);
-        }
-    }
-}
 
 /// The symptoms after the last heal.
 pub fn report(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) -> Report {
@@ -272,8 +56,8 @@ pub fn report(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) -
         }
     }
 
-    for (node, doubts) in &shortfall.doubts {
-        let reason = format!("{}; the wait lasted {waited_s:.1} s", doubts.join("; "));
+    for (node, conditions) in &shortfall.undecided {
+        let reason = format!("{}; the wait lasted {waited_s:.1} s", conditions.join("; "));
         let scope = node.clone().map_or(Scope::Unknown, Scope::Node);
         symptoms.push(Symptom::unproven(manifest, scope, LIVENESS, reason).with_advice(
             "`whitewater logs` has the output of the nodes and the commands. Raise --recovery-limit \
@@ -351,11 +135,12 @@ fn silent(manifest: &Manifest, recovery: &Recovery, silence: &Silence) -> Option
         waited_ns as f64 / 1e9
     );
 
-    let doubt = match Some(waited_ns / 2) < manifest.times.ready {
-        true => Some("that is less than twice the first startup time".to_owned()),
-        false => why_undecided(manifest, &later_wait(manifest, recovery, waited_ns)),
+    let undecided = if Some(waited_ns / 2) < manifest.times.ready {
+        Some("that is less than twice the first startup time".to_owned())
+    } else {
+        why_undecided(manifest, &later_wait(manifest, recovery, waited_ns))
     };
-    if let Some(why) = doubt {
+    if let Some(why) = undecided {
         let reason = format!("{reason}; but {why}");
         let symptom = Symptom::unproven(manifest, scope, LIVENESS, reason);
         return Some(Symptom { needs_quorum: !is_local, ..symptom });
@@ -406,15 +191,20 @@ fn stuck(
     let mut heuristics = manifest.scenario.heuristics.iter().flatten();
     let never_served = activity.kinds.iter().all(|it| it.succeeded() == 0)
         && heuristics.any(|it| it == Heuristic::EarlyStart.name());
-    let doubt = match never_served {
-        true => Some("the cluster never served, and faults preceded its first election (--heuristics no-early-start prevents that)".to_owned()),
-        false => why_undecided(manifest, recovery),
+    let undecided = if never_served {
+        let why = "the cluster never served, and faults preceded its first election \
+                   (--heuristics no-early-start prevents that)";
+        Some(why.to_owned())
+    } else {
+        why_undecided(manifest, recovery)
     };
+    let is_proven = undecided.is_none();
+
     let probes = match manifest.scenario.mode {
         Mode::Lockstep => "in virtual time".to_owned(),
         _ => format!("{} probes of the host were on time", recovery.probes),
     };
-    let reason = match &doubt {
+    let reason = match &undecided {
         None => format!("{what}: {unmet} ({probes}){}", errors(activity)),
         Some(why) => format!("{what}, but {why}: {unmet}"),
     };
@@ -428,9 +218,9 @@ fn stuck(
         compat::anomaly_name(&Check::new(LIVENESS, CheckVerdict::Violation, unmet))
     });
     let evidence = update!(Evidence {
-        anomaly: doubt.is_none().then_some(anomaly),
+        anomaly: is_proven.then_some(anomaly),
         nodes: Vec::from_iter(node.cloned()),
-        to_do: advice(manifest, doubt.is_none()),
+        to_do: advice(manifest, is_proven),
         ..Evidence::default()
     });
 
@@ -439,7 +229,7 @@ fn stuck(
     let healed_at = manifest.times.healed_at.unwrap_or(0);
     Symptom {
         period: healed_at..=healed_at.saturating_add(recovery.waited_ns),
-        is_proven: doubt.is_none(),
+        is_proven,
         ..Symptom::new(manifest, scope, found)
     }
 }
@@ -480,6 +270,7 @@ mod tests {
     use results::manifest::UnexpectedExit;
 
     use super::*;
+    use crate::run::activity::Kind;
 
     fn liveness(manifest: &Manifest) -> Check {
         check(manifest, &Activity::default(), &Shortfall::default())

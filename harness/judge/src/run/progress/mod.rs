@@ -1,11 +1,15 @@
-//! Decides `liveness` and `availability`, and whether a replica is to blame that lags or cannot be read.
+//! Judges every lack of progress: an outage, a hung node, or a replica that lags or cannot be read.
 //!
-//! Each check lists its symptoms, [`stacks`] names them, and [`symptom::explain`] says which are
-//! mere consequences. The others are separate findings, so accepting one accepts no other.
+//! One bug often shows in several checks, and several bugs may show in one. If a crash simply excused
+//! every later outage, a user who accepts that crash as known would never see a second bug. So
+//! [`liveness`], [`availability`] and [`replicas`] only list their symptoms. [`stacks`] names each
+//! by where its node is stuck, and [`symptom::explain`] says which are mere consequences. The others
+//! are separate findings, so accepting one accepts no other.
 
 pub mod availability;
 pub mod liveness;
 pub mod replicas;
+mod shortfall;
 pub mod stacks;
 mod symptom;
 pub mod wait;
@@ -54,11 +58,18 @@ pub fn judge(
     reports.into_iter().map(conclude).collect()
 }
 
+/// The result of one check, once its symptoms have been explained.
 fn conclude(Report { otherwise, symptoms }: Report) -> Checked {
-    let (explained, open): (Vec<_>, Vec<_>) =
-        symptoms.into_iter().partition(|it| it.explained_by.is_some());
-    let (proven, undecided): (Vec<_>, Vec<_>) = open.into_iter().partition(|it| it.is_proven);
-    let consequences = explained.iter().filter(|it| it.is_proven);
+    let (mut proven, mut undecided, mut explained) = (Vec::new(), Vec::new(), Vec::new());
+    for symptom in symptoms {
+        if symptom.explained_by.is_some() {
+            explained.push(symptom);
+        } else if symptom.is_proven {
+            proven.push(symptom);
+        } else {
+            undecided.push(symptom);
+        }
+    }
 
     let mut found = match &otherwise {
         Checked::Violated(found) => found.clone(),
@@ -68,7 +79,11 @@ fn conclude(Report { otherwise, symptoms }: Report) -> Checked {
         return unknown(&undecided).into();
     }
 
+    // Consequences are listed too, marked with their cause.
+    let consequences = explained.iter().filter(|symptom| symptom.is_proven);
     found.all.extend(proven.iter().chain(consequences).map(Symptom::finding));
+
+    // Whoever accepts these findings must learn that they may hide others.
     for symptom in proven.iter().chain(&explained) {
         found.examined = found.examined.and(symptom.examined.clone());
     }
@@ -76,15 +91,16 @@ fn conclude(Report { otherwise, symptoms }: Report) -> Checked {
         let rest = format!("an undecided symptom ({})", first.found.check.reason);
         found.examined = Examined::Partial { rest };
     }
-
-    match (found.violated(), explained.first()) {
-        (Some(violated), _) => violated,
-        (None, Some(Symptom { found, explained_by: Some(why), .. })) => {
-            let reason = format!("nothing can be demanded, because {why}");
-            Check::new(&found.check.name, CheckVerdict::Skipped, reason).into()
-        }
-        (None, _) => otherwise,
+    if let Some(violated) = found.violated() {
+        return violated;
     }
+
+    // Only unproven consequences are left. They show neither a violation nor progress.
+    if let Some(Symptom { found, explained_by: Some(why), .. }) = explained.first() {
+        let reason = format!("nothing can be demanded, because {why}");
+        return Check::new(&found.check.name, CheckVerdict::Skipped, reason).into();
+    }
+    otherwise
 }
 
 /// An outage usually brings the other symptoms with it, so it is quoted alone.

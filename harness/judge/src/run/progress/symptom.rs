@@ -1,4 +1,9 @@
-//! A lack of progress, and the one rule that says whether another failure explains it.
+//! A symptom is one observed lack of progress. This file has the one rule that says whether another
+//! failure explains it.
+//!
+//! An explained symptom is listed as a consequence, and is accepted together with its cause. The rule
+//! is narrow, because whatever it explains by mistake is hidden behind a known bug: a crash explains
+//! only what happened while its node, or a quorum, was down.
 
 use std::ops::RangeInclusive;
 
@@ -13,6 +18,7 @@ use crate::finding::{Checked, Examined, Finding};
 /// The field of a finding's evidence that names its cause, or is null. Earlier versions lack it.
 pub const EXPLAINED_BY: &str = "explained_by";
 
+/// The nodes that a symptom concerns.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Scope {
     /// No node served after the last heal.
@@ -27,6 +33,7 @@ pub enum Scope {
 pub struct Symptom {
     pub found: Finding,
     pub scope: Scope,
+    /// When it was observed, in nanoseconds of the run.
     pub period: RangeInclusive<u64>,
     /// If not, the system's design, the host or the test may be the cause.
     pub is_proven: bool,
@@ -128,6 +135,7 @@ pub fn explain(symptoms: &mut [&mut Symptom], crashes: &Crashes<'_>, earlier: &[
     }
 }
 
+/// What explains the symptom: a crash, one of the symptoms `before` it, or an `earlier` check.
 fn cause(
     symptom: &Symptom,
     before: &[&mut Symptom],

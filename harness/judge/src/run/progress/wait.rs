@@ -1,4 +1,8 @@
-//! Whether a wait was long enough, and the host responsive enough, to blame the system.
+//! Decides whether a lack of progress proves anything about the system.
+//!
+//! No finite wait proves that a system is stuck, and a correct one also stalls on an overloaded host.
+//! So a liveness violation needs a wait of many election timeouts, on a host whose probes were on
+//! time, with no other known reason for the outage. Otherwise the verdict is `unknown`.
 
 use std::time::Duration;
 
@@ -35,12 +39,10 @@ pub(super) fn later_wait(manifest: &Manifest, recovery: &Recovery, waited_ns: u6
 
 /// Whether the run completed its recovery phase on a responsive host.
 pub fn is_settled(manifest: &Manifest) -> bool {
-    let is_responsive = |recovery: &Recovery| {
-        manifest.scenario.mode == Mode::Lockstep || !has_late_probes(recovery)
-    };
-    manifest.outcome == RunOutcome::Completed
-        && manifest.recovery.as_ref().is_none_or(is_responsive)
-        && suspensions::of(manifest).healed_ns <= SUSPENSION_MAX_NS
+    let is_virtual = manifest.scenario.mode == Mode::Lockstep;
+    let was_overloaded = !is_virtual && manifest.recovery.as_ref().is_some_and(has_late_probes);
+    let was_suspended = suspensions::of(manifest).healed_ns > SUSPENSION_MAX_NS;
+    manifest.outcome == RunOutcome::Completed && !was_overloaded && !was_suspended
 }
 
 fn has_late_probes(recovery: &Recovery) -> bool {
@@ -91,14 +93,14 @@ pub(super) fn why_undecided(manifest: &Manifest, recovery: &Recovery) -> Option<
         return Some(format!("the harness or the machine was suspended for {suspended_s:.1} s"));
     }
 
-    let is_responsive = recovery.probes >= PROBES_MIN && !has_late_probes(recovery);
     // Virtual time does not depend on the machine's speed.
-    let is_responsive = is_responsive || scenario.mode == Mode::Lockstep;
-    (!is_responsive).then(|| {
-        format!(
+    let is_virtual = scenario.mode == Mode::Lockstep;
+    if !is_virtual && (recovery.probes < PROBES_MIN || has_late_probes(recovery)) {
+        return Some(format!(
             "the machine may have been too busy ({} of {} probes were late; at least \
              {PROBES_MIN} probes are needed)",
             recovery.late_probes, recovery.probes
-        )
-    })
+        ));
+    }
+    None
 }
