@@ -1,18 +1,12 @@
 //! Soaks: long series of runs with one combined outcome.
 //!
-//! [`lifecycle`] starts or resumes a soak. `strategy` schedules the runs of its [`plan`], and
-//! `guides` choose them in a guided search. The [`store`] appends each finished run to the [`log`],
-//! and adds it to the [`tally`], which groups failures by signature.
+//! [`lifecycle`] starts or resumes a soak, whose [`plan`] lists its configurations and seeds.
+//! [`schedule`] chooses and executes each run. The [`store`] appends the result to a log, so that a
+//! killed soak can resume, and the [`tally`] groups the failures by signature.
 //!
-//! The outcome depends on which failures `triage` accepts or finds fixed, and on
-//! whether enough was tested ([`criteria`]). The [`summary`] states it, and [`reports`] writes it
-//! as JSON, [`markdown`] and [`junit`].
-//!
-//! The summary's `causes` rest on the `contrast` between the `features` of failing and other runs,
-//! and on `earlier` soaks. `retries` look for their failures again, and `experiments` test what the
-//! accepted ones need.
-//!
-//! With `--base`, `attributions` settle the `suspicions`, and [`change`] reports them.
+//! The outcome depends on which failures [`judge::triage`] accepts or finds fixed, and on whether
+//! enough was tested ([`criteria`]). [`reports`] writes it as JSON, Markdown and JUnit, and [`merge`]
+//! combines the shards of a soak that ran on several machines.
 
 mod cell;
 pub mod criteria;
