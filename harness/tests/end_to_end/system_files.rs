@@ -157,6 +157,26 @@ fn a_node_is_started_again_after_a_transient_error() {
 
 #[test]
 #[ignore = "second tier"]
+fn a_transient_error_excuses_no_memory_fault() {
+    let scene = Scene::new("system-files-transient-fault");
+    let panic = "panic: runtime error: invalid memory address or nil pointer dereference";
+    let side = format!(
+        "echo >> starts; [ $(wc -l < starts) = 2 ] && echo no leader && echo {panic} && exit 2; sleep 1000"
+    );
+    let keys = format!("processes.side.command = [\"sh\", \"-c\", {side:?}]");
+    let system = raft(&scene, &format!("transient_errors = [\"no leader\"]\n{keys}"));
+    let fault = r#"{ kind = "kill-one", targets = ["n2"], at = "500ms", for = "10ms" }"#;
+    let scenario = script(&scene, &[fault]);
+    for mode in modes(&scene) {
+        let args = format!("--mode {mode} --time-limit 1s --out {mode} --format json");
+        let done = scene.whitewater(&format!("run {scenario} --system {system} {SHORT} {args}"));
+        let exits = check(&done.expect(VIOLATION).json(), "unexpected-exit").to_string();
+        assert!(exits.contains("nil pointer"), "{exits}");
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
 fn an_init_that_the_host_stops_is_no_configuration_error() {
     let scene = Scene::new("system-files-limit").allowing_harness_failure();
     let system = raft(&scene, r#"init = ["sh", "-c", "ulimit -f 1; exec seq 9999 > data/x"]"#);

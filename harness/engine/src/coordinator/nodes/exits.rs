@@ -220,43 +220,40 @@ impl Coordinator {
         };
 
         // A member may exit when it is removed from the cluster.
-        if let Some(rejoin) = &mut self.faults.operator.rejoin
+        if !is_memory_fault
+            && let Some(rejoin) = &mut self.faults.operator.rejoin
             && rejoin.expects_exit(now, &node, status, &log_tail)
         {
             return self.nodes.retire(&node, out);
         }
 
-        // So may the target of an operator's action, if it exits cleanly.
-        if let (ExitStatus::Code { code }, None) = (status, &excuse)
-            && !is_memory_fault
-            && (code == 0 || !crash_log::shows_defect(&log_tail))
-            && self.faults.operator.actions.expects_exit(now, &node, code)
-        {
-            return self.nodes.retire(&node, out);
-        }
-
-        // The system file may call the error transient, and a node that has lost its data may refuse
-        // to rejoin.
-        let lost_data = &mut self.faults.restarts.lost_data;
-        if excuse.is_none()
-            && (self.exits.transient.excuses(&node, incarnation, status, &log_tail)
-                || !is_memory_fault && lost_data.refuses(&node, incarnation, &described, now, out))
-        {
-            return self.restart_after_exit(&node, out);
-        }
-
-        // A container may rely on its restart policy, for example until its dependencies are up.
-        if excuse.is_none()
-            && !is_memory_fault
-            && rule.is_some_and(|it| it.restarts(status, is_startup))
-        {
-            if is_startup && is_preparing {
-                if let Workload::Commands(commands) = &mut self.workload {
-                    commands.postpone();
-                }
-                self.phase = Phase::Starting { until: now.max(self.startup.until) };
+        if excuse.is_none() && !is_memory_fault {
+            // So may the target of an operator's action, if it exits cleanly.
+            if let ExitStatus::Code { code } = status
+                && (code == 0 || !crash_log::shows_defect(&log_tail))
+                && self.faults.operator.actions.expects_exit(now, &node, code)
+            {
+                return self.nodes.retire(&node, out);
             }
-            return self.restart_after_exit(&node, out);
+
+            // The system file may call the error transient, and a node that has lost its data may
+            // refuse to rejoin.
+            if self.exits.transient.excuses(&node, incarnation, status, &log_tail)
+                || self.faults.restarts.lost_data.refuses(&node, incarnation, &described, now, out)
+            {
+                return self.restart_after_exit(&node, out);
+            }
+
+            // A container may rely on its restart policy, for example until its dependencies are up.
+            if rule.is_some_and(|it| it.restarts(status, is_startup)) {
+                if is_startup && is_preparing {
+                    if let Workload::Commands(commands) = &mut self.workload {
+                        commands.postpone();
+                    }
+                    self.phase = Phase::Starting { until: now.max(self.startup.until) };
+                }
+                return self.restart_after_exit(&node, out);
+            }
         }
 
         // The node has crashed. If its state is not durable, a restart would look like data loss.
