@@ -3,7 +3,7 @@
 //! [`run`] takes one scenario through the engine and the judge, and [`pack`] copies the files that
 //! it used. Each search is a strategy of the one [`executor`].
 //!
-//! This crate never prints: results are returned, and diagnostics go to a [`frontend::Frontend`].
+//! This crate never prints a result: it returns them, and reports progress to a [`frontend::Frontend`].
 
 #![expect(missing_docs, reason = "only the program and its tests use this library")]
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]

@@ -167,7 +167,7 @@ impl CapturedOutput {
         lines.find(|line| !line.is_empty()).map(str::to_owned)
     }
 
-    /// Waits up to [`EOF_TIMEOUT`] for EOF, and returns the output so far.
+    /// Waits up to `EOF_TIMEOUT` for EOF, and returns the output so far.
     pub fn take(self) -> Vec<u8> {
         // The reader thread drops the sender at EOF.
         let _ = self.eof.recv_timeout(EOF_TIMEOUT);

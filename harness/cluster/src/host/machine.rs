@@ -34,7 +34,7 @@ pub static CPU: std::sync::LazyLock<String> = std::sync::LazyLock::new(|| {
     ["vendor_id", "flags"].map(|it| value(it).unwrap_or_default()).join(" ")
 });
 
-/// The values of [`RELEVANT`], for the manifest.
+/// The values of `RELEVANT`, for the manifest.
 pub fn environment() -> BTreeMap<String, String> {
     RELEVANT
         .iter()

@@ -50,7 +50,7 @@ pub enum Standing {
     Doubt,
     /// The base had no fair chance to show it.
     Uncompared,
-    /// A probable regression: the candidate fails clearly more often, but not yet significantly.
+    /// A probable regression: the evidence points to the change, but does not prove it.
     Lead,
     Introduced,
 }

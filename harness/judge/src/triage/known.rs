@@ -2,7 +2,7 @@
 //!
 //! A product with open bugs would fail every night. The user lists those in a `--known` file, and a
 //! system file may list more. An entry that matches too much hides new bugs, so every finding of a run
-//! must be matched by itself: by its signature, and optionally by its text and by the faults and
+//! must be matched, usually by its signature, and optionally by its text and by the faults and
 //! operations that preceded it. [`Known::accept`] has the rule.
 
 use std::collections::BTreeSet;

@@ -63,7 +63,7 @@ impl Night {
             ..first.wanted()
         };
 
-        // Runs that the soak steered away from failures can show this one, but not its absence.
+        // A run that omits a fault, or repeats another failure, can show this one but not its absence.
         let own = BTreeSet::from_iter(group.iter().map(|it| it.run));
         let sample = wanted.sample(&self.runs(|kind, run| match kind.source {
             _ if builds.iter().all(|(cell, _)| *cell != kind.cell) => None,

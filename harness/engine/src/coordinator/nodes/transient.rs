@@ -1,4 +1,7 @@
 //! Exits that the system file declares harmless: the key `transient_errors`.
+//!
+//! Some servers exit on purpose if a peer is unreachable at their start, and expect a service manager
+//! to restart them. Under faults that would be a finding in most runs.
 
 use std::collections::BTreeMap;
 

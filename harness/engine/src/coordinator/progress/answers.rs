@@ -8,7 +8,8 @@
 //!   every write.
 //! - Has each node answered? Clients that fail over hide a node that hangs.
 //!
-//! The answers only prolong the wait. The judge draws its own conclusions from the history.
+//! An unanswered function or node is passed on to the judge. A missing success only prolongs the wait
+//! and adds final reads, because the judge finds it in the history.
 
 use std::collections::BTreeMap;
 

@@ -1,8 +1,9 @@
 //! The wait after the last heal, in which the cluster must show that it has recovered.
 //!
-//! It must serve clients and have a leader, and every node must apply what was committed before the
-//! heal. The wait ends as soon as that holds. Otherwise it ends at its limit with the unmet conditions,
-//! which the judge's check `liveness` weighs against the probes of the host's load.
+//! It must serve clients. If its nodes answer `status`, they must also apply what was committed before
+//! the heal, and have a leader if the protocol has one. The wait ends as soon as that holds. Otherwise
+//! it ends at its limit with the unmet conditions, which the judge's check `liveness` weighs against
+//! the probes of the host's load.
 //!
 //! The wait begins with a [`ReadOnlyPhase`]. Some lagging nodes catch up only with the next write
 //! or snapshot, and a steady write load would hide that.

@@ -107,7 +107,7 @@ impl Shortfall {
             return;
         }
 
-        // A failed precondition is an answer too. Only a compare-and-set is expected to get it.
+        // A missing key or a failed precondition is an answer too, though only `cas` may always get it.
         if after_heal.observed > 0 {
             if !is_built_in && before_heal.ok > 0 && name != "cas" {
                 self.untried.push(format!("a successful `{name}`"));

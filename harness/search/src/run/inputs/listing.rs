@@ -106,7 +106,7 @@ impl Lister {
         self.insert(path.clone(), if path.is_dir() { Use::Status } else { Use::Content });
     }
 
-    /// Adds everything in [`Listing::trees`], up to [`TREE_BYTES_MAX`].
+    /// Adds everything in [`Listing::trees`], up to `TREE_BYTES_MAX`.
     pub fn add_trees(&mut self) {
         let mut bytes = 0;
         while bytes < TREE_BYTES_MAX
