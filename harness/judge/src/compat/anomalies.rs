@@ -1,4 +1,8 @@
 //! Names the anomalies of stored verdicts whose evidence has no `anomaly`.
+//!
+//! An anomaly's name, such as `stale-read`, is a part of the signature by which failures are
+//! grouped and accepted. Verdicts of earlier releases have only a sentence, so the name is inferred
+//! from its phrases.
 
 use results::Check;
 use results::evidence::Evidence;

@@ -1,4 +1,7 @@
 //! Recovers the findings of stored verdicts that have only a reason and evidence for each check.
+//!
+//! Earlier releases wrote such verdicts. Recovery lets the rest of the crate treat them like
+//! current ones, which list each finding with its signature.
 
 use cluster::host::crash_log;
 use results::Check;

@@ -1,4 +1,4 @@
-//! Converts the linearizability checker's verdicts to checks.
+//! Converts the linearizability checker's verdicts to checks, the entries of `verdict.json`.
 
 use std::collections::BTreeMap;
 

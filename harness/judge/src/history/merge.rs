@@ -1,4 +1,7 @@
 //! Merges the findings of a history's workloads.
+//!
+//! A run may have several workloads, which are judged separately, but its verdict lists each check
+//! once. That check gets the worst of their verdicts, and the findings of all.
 
 use results::CheckVerdict;
 use serde_json::Map;

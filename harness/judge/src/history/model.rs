@@ -1,4 +1,7 @@
 //! Infers a history's model from its operation names and the shapes of their values.
+//!
+//! The model is the sequential specification, such as a register or a queue, against which
+//! linearizability is checked. Inference lets users check another tool's history without `--model`.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,7 @@
 //! Recognises a workload by an operation that no linearizability model has.
+//!
+//! A history file that is checked without `--model` may need a workload's own checker. For example,
+//! `transfer` indicates the checker `bank`, and `poll` the checker `kafka`.
 
 use std::sync::Arc;
 

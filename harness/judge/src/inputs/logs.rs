@@ -1,4 +1,7 @@
-//! Tells logs with state lines from histories. A file may be both.
+//! Tells logs with state lines from histories, among the files to judge. A file may be both.
+//!
+//! A state line is a line `whitewater_state {...}` in which a Raft node prints its state. Logs with
+//! such lines are checked against Raft's invariants, and histories against a model.
 
 use std::path::Path;
 use std::sync::Arc;

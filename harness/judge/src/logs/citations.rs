@@ -1,4 +1,8 @@
 //! Finds the lines behind a violation, and the logs and terms around it.
+//!
+//! The checker cites trace events, but the user has only log files. So the cluster's lines are
+//! replayed once more, to quote the file and line of each cited event, and to draw the nodes' Raft
+//! logs and terms.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,4 +1,8 @@
 //! Groups segments into clusters, and orders those of each node as far as the logs prove it.
+//!
+//! A segment is a gapless sequence of the states that one instance of a node printed. The input may
+//! hold many clusters, such as one for each test, with the same node ids. If they were judged as
+//! one, two correct leaders of the same term would look like a violation.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

@@ -1,4 +1,8 @@
-//! The first pass: finds the state lines in bytes, and spools them by segment.
+//! The first pass over logs: finds the lines in which Raft nodes print their state (state lines).
+//!
+//! The bytes come from files, or from the output of a running command. Each line joins a segment,
+//! the consecutive lines of one instance of a node, and is kept in the `spool`. The second pass,
+//! `replay`, reads them back once the segments are sorted into clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher as _;

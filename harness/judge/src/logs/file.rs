@@ -1,4 +1,7 @@
-//! A file with state lines, and the log that it is a part of.
+//! An input file, and the log that it is a part of.
+//!
+//! Rotation spreads one log over several files. Nodes and clusters are told apart by their logs, so
+//! the log's name omits the extension, and the number or date of a rotation.
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;

@@ -1,4 +1,7 @@
 //! Says what the logs left unchecked.
+//!
+//! Logs from outside a run may lack lines, nodes or optional fields. The verdict lists these limits
+//! under `not covered`, so that `valid` claims no more than the logs show.
 
 use std::collections::BTreeMap;
 

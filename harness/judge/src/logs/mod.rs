@@ -1,5 +1,9 @@
 //! Raft's invariants, judged on the state lines in logs that were written without whitewater.
 //!
+//! A state line is `whitewater_state` and a JSON object with a node's term, vote, role and log,
+//! which the node prints after each change (see `PROTOCOL.md`). With them, the output of a
+//! project's own tests or deployment can be checked.
+//!
 //! The [`Collector`] reads each file once, and sorts its lines into `segments`. Those form
 //! `clusters`, whose `replay` feeds the same deriver and checker as a run's observer. Timestamps
 //! and the order of different nodes' lines are never used.

@@ -1,6 +1,7 @@
-//! Finds the node of each segment whose lines have no `node`, from its file or its collector.
+//! Finds the node that printed each segment (sequence of lines) whose lines have no field `node`.
 //!
-//! Such a label need not be the id that votes use. A leader's vote shows its real id.
+//! The name of the file, or the prefix that a log collector added, gives a label. Such a label need
+//! not be the id that votes use. A leader's vote shows its real id.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! The second pass: derives the trace events of a cluster from its spooled lines.
+//! The second pass over logs: derives a cluster's trace events, such as votes and commits, from the
+//! consecutive states that its nodes printed. The lines come from the `spool`.
 //!
 //! The node with the lowest commit index goes first. That order means nothing to the checker, but
 //! lets it evict old entries.

@@ -1,4 +1,7 @@
 //! Follows the lines with which `go test`, libtest and pytest announce their tests.
+//!
+//! One file may hold the output of many tests, whose clusters reuse node ids and terms. A section
+//! is the output of one execution of a test, and keeps its cluster apart from the others.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,8 @@
 //! Sorts the state lines of a file into segments: consecutive lines of one instance of a replica.
+//!
+//! A Raft node prints a state line after each change, numbered by `seq`. Events are derived from
+//! the difference between consecutive lines, so a restart, a gap or another file begins a new
+//! segment.
 
 use protocol::NodeId;
 use protocol::state::StateLine;

@@ -1,4 +1,8 @@
-//! Keeps the state lines between the two passes, compressed, in an unlinked temporary file.
+//! Keeps the nodes' state lines between two passes, compressed, in an unlinked temporary file.
+//!
+//! Lines can be judged only once they are sorted into clusters, but a pipe cannot be read twice,
+//! and logs may exceed memory. Each segment (consecutive lines of one instance of a node) has a
+//! `Tape`, which is read back independently of the others.
 
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 

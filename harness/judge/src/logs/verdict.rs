@@ -1,4 +1,7 @@
-//! Combines the findings of all clusters.
+//! Judges each cluster that was found in the logs, and combines the findings into one verdict.
+//!
+//! The verdict has one check for each of Raft's invariants, however many clusters there are.
+//! Unusable lines may hide a violation, so they add a check that is `unknown`.
 
 use std::collections::BTreeMap;
 use std::io;

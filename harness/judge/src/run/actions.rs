@@ -1,4 +1,8 @@
-//! A cluster that the user's own action left broken is no finding.
+//! Keeps a cluster that the user's own action left broken from being reported as a bug.
+//!
+//! An action is an administrative command of the system file, which is injected like a fault. If it
+//! was not undone, may be half done, or has `keeps_state = false`, the violations that it may
+//! explain become `unknown`.
 
 use cluster::host::crash_log;
 use cluster::manifest::{Manifest, Unrestored};

@@ -1,4 +1,7 @@
 //! Counts the outcomes of each kind of operation or test command in a run's history.
+//!
+//! Totals would hide that one kind, such as writes, never succeeded, or stopped succeeding after
+//! the last heal. `tested` and the check `liveness` use these counts to notice that.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;

@@ -1,4 +1,7 @@
 //! The checks of a run with test commands: their exits, and the history that they wrote.
+//!
+//! Test commands are ordinary programs that serve as the workload, such as those of an Antithesis
+//! test template. The scenario's `commands.violations` says which of their exits are violations.
 
 use std::collections::HashSet;
 use std::fs::File;

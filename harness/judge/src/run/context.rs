@@ -1,4 +1,8 @@
 //! Adds to a violation the events that preceded it, and the known bugs that match it.
+//!
+//! A counterexample shows what went wrong, but not what led to it. So the verdict's `stats` also
+//! list steps such as the nodes' last restarts and the writes that a power loss discarded, as a
+//! starting point for debugging. The known bugs are those of the system file.
 
 use cluster::manifest::{Manifest, OpenBug};
 use cluster::system::api::FENCE;

@@ -1,4 +1,8 @@
 //! The checks of a run's protocol family, judged on its traces.
+//!
+//! A family is a consensus protocol, such as Paxos, Zab or PBFT, which the system file selects with
+//! `model.family`. Each has its own invariants, and all share `agreement`, `validity` and
+//! `finality`. Raft's own invariants are judged in `traces`.
 
 use std::cell::LazyCell;
 

@@ -1,4 +1,7 @@
 //! Summarises a fault log: the faults that took effect, and the requested ones that never ran.
+//!
+//! A fault that was skipped or had no effect has tested nothing. `tested` and `regression` use
+//! these counts and reasons, so that such a run does not pass for a test of that fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,8 @@
 //! Judges a run from its directory.
+//!
+//! `run_dir` reads the manifest (`run.json`) and the fault log. It then checks the clients'
+//! history, the invariants on the nodes' traces, and the rest, such as exits, logs and progress.
+//! Most submodules implement one check, or add statistics and context to the verdict.
 
 mod actions;
 mod activity;

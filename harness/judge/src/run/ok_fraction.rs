@@ -1,4 +1,5 @@
-//! The check of `min_ok_fraction`, which is Maelstrom's `--availability`.
+//! The check `ok-fraction`: at least the share `min_ok_fraction` of the operations succeeded. It is
+//! Maelstrom's `--availability`.
 
 use results::evidence::Evidence;
 use results::{Check, CheckVerdict};

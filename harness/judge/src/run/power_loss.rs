@@ -1,4 +1,8 @@
 //! Relates the power losses in the fault log to a verdict.
+//!
+//! A simulated power loss discards unsynced writes when a node is killed. The verdict lists the
+//! writes that were lost before the first violation, as its possible cause, and the files that the
+//! simulation did not cover.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,8 @@
 //! `replicas`: all nodes converge to the same values.
+//!
+//! Clients may never notice a diverged replica, so the coordinator reads each node's own copy of
+//! the keys. This file judges the recorded comparison. A slow host can explain a difference at the
+//! end of the run, but not one between copies of the same version.
 
 use std::collections::{BTreeMap, BTreeSet};
 

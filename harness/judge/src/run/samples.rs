@@ -1,4 +1,7 @@
-//! The invariants, judged on `status` samples. These can show a violation, but never its absence.
+//! Raft's invariants, judged on the nodes' periodic replies to `status` (samples).
+//!
+//! Samples give some evidence even for a system without traces. They miss whatever happens between
+//! them, so they can show a violation, but never its absence.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,9 @@
-//! `replicas` in the workload `api`: all states that show the same fence are equal.
+//! The check `replicas` in the workload `api`: nodes that applied the same commands have equal
+//! states.
+//!
+//! That workload sends arbitrary commands, for which there is no model. After each burst it writes
+//! a new number, the fence, as a barrier. A node that returns this number should have applied the
+//! whole burst, so all states that show the same fence must be equal.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,7 @@
-//! The invariants, judged on the nodes' traces.
+//! The protocol's invariants, such as Election Safety, judged on the nodes' traces.
+//!
+//! A trace is a node's record of its votes, appends and commits. It can show a bug that no client
+//! happened to observe. Protocols other than Raft are judged in `family`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read as _;

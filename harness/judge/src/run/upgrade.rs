@@ -1,4 +1,7 @@
 //! `upgrade`: a requested rollout reached every node.
+//!
+//! A run with `upgrade_to` that left a node on the old version has not tested the upgrade. The
+//! check is then `unknown`, and likewise if a requested rollback is incomplete.
 
 use cluster::manifest::Manifest;
 use cluster::nemesis::kinds::upgrade::{BACK, FORWARD};

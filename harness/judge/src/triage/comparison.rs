@@ -1,4 +1,8 @@
 //! Compares a soak with the earlier ones: which failures are new, recurring, worse, gone or back.
+//!
+//! One soak (a `Night`) can miss a rare failure by chance. So each failure is tracked across soaks,
+//! even if a rebuild moves its source line, and passes accumulate until it counts as gone. The
+//! result includes the `Memory` for the next soak.
 
 mod baseline;
 #[cfg(test)]

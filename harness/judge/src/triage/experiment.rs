@@ -1,6 +1,7 @@
-//! Tests an explanation of a failure, by repeating a run without what the explanation needs.
+//! Tests whether a known bug explains a failure, by choosing what to omit when its run is repeated.
 //!
-//! Most runs have most kinds of step, so a new bug often meets an old one's needs by chance. If its
+//! A known failure may list its needs: the faults and operations (steps) that must precede it. Most
+//! runs have most kinds of step, so a new bug often meets an old one's needs by chance. If its
 //! failure stays without them, the old bug is not its cause. If it disappears, nothing follows,
 //! because any change moves the schedule.
 

@@ -1,4 +1,8 @@
 //! A finding of one run, and the failure that it is an instance of.
+//!
+//! A `StoredFinding` keeps enough to be matched against the known failures (entries) without its
+//! run directory. Two bugs can share a signature, so a `Failure` is identified by its signature
+//! together with the entries that match it.
 
 use cluster::nemesis::needs::Steps;
 use results::evidence::{Examined, Omitted};

@@ -1,4 +1,7 @@
 //! What a soak passes on to the next. It has only counts, seeds and findings, never a program.
+//!
+//! With it, the next soak can tell whether a failure is new, more frequent than usual, gone or
+//! back, without the earlier run directories. It is stored in the soak's summary.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,5 +1,8 @@
 //! Decides what the failures of many runs mean. It does no I/O.
 //!
+//! A soak is a long series of runs, often repeated nightly. It should fail for a new or worse bug,
+//! but not for one that the user has listed as a known failure (an entry).
+//!
 //! | question | module |
 //! |---|---|
 //! | What is a failure? | `finding` |

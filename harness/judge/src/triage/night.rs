@@ -1,4 +1,8 @@
 //! The runs of one soak, as far as triage needs them. Their order makes no difference.
+//!
+//! A soak is called a night, because soaks are typically repeated nightly and compared. Equivalent
+//! runs are counted together, by cell (configuration), build, outcome, and the reason why they were
+//! made. That reason matters, because only the rates of random runs are comparable between soaks.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,8 @@
-//! What repeats a run.
+//! The inputs that, together with its scenario, repeat a run of a soak.
+//!
+//! The seed suffices only for a plain random run. A search may also reseed a run midway (branches),
+//! add short experiments (episodes), or omit faults and commands. Triage keeps these with a
+//! failure, so that its run can be repeated on another build.
 
 use cluster::nemesis::schedule::heuristics::{Heuristic, OFF};
 use cluster::system::api::{DENSE_LENGTH, DENSE_RATE};

@@ -1,8 +1,9 @@
-//! A team's year of nightly soaks, with ground truth. `TEAMS` sets the number of teams, and
-//! `--nocapture` shows the figures.
+//! Tests triage on a simulated year of a team's nightly soaks, with ground truth. `TEAMS` sets the
+//! number of teams, and `--nocapture` shows the figures.
 //!
-//! Bugs arrive with a rate and with needs, share few signatures, and crashes mask the others. The team
-//! learns of a bug only from a red night. It then fixes the bug at once, or accepts it for a while.
+//! Bugs arrive with a rate and with needs (the faults and operations that trigger them), share few
+//! signatures, and crashes mask the others. The team learns of a bug only from a soak that fails.
+//! It then fixes the bug at once, or accepts it for a while.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,8 @@
-//! Decides what the final reads of one key show.
+//! Decides from the final reads of one key whether a write was lost, or the nodes disagree.
+//!
+//! A replica may merely lag, so a final read proves a loss or a divergence only if it was invoked
+//! after the deadline for convergence. A key that is neither confirmed nor violated stays
+//! undecided.
 
 use std::collections::{BTreeMap, BTreeSet};
 

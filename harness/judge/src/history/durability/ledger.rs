@@ -1,4 +1,7 @@
 //! Collects the acknowledged writes and the final reads of a history.
+//!
+//! The `Ledger` holds them by key for the check `durability`, and is unrelated to the bank model
+//! `ledger`. The final reads are those that clients make after the last heal.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;

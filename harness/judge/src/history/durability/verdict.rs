@@ -1,4 +1,7 @@
-//! Turns the states of the keys into the check's verdict and findings.
+//! Turns the states of the keys into the verdict and findings of the check `durability`.
+//!
+//! Each key is confirmed by its final reads, violated, or unconfirmed. Without a violation, one
+//! unconfirmed key makes the check `unknown`, because its write may have been lost.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,8 @@
 //! Detects conventions of other tools' histories that affect how they must be checked.
+//!
+//! Examples are a `drain` of a queue, and a result such as `:empty` in place of null. Such a
+//! history may have to be buffered and normalised (see `buffered`) before the checker's models fit
+//! it.
 
 use std::collections::HashMap;
 

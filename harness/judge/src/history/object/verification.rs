@@ -1,4 +1,7 @@
 //! Rechecks the checker's verdict with the independent verifier.
+//!
+//! The checker's search may have bugs of its own. The verifier replays a linearization, or confirms
+//! that a counterexample has none. A disagreement is reported as a harness failure.
 
 use checker::budget::Budget;
 use checker::history::History;

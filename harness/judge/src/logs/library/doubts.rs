@@ -1,4 +1,8 @@
-//! The reasons for which a group's lines prove neither a violation nor its absence.
+//! The reasons for which the log lines of a Raft group prove neither a violation nor its absence.
+//!
+//! A library's lines were not designed for checking. They may be truncated, name no node, or come
+//! from two clusters, and so show two leaders where there was one. Such a doubt leaves the group
+//! undecided.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Judges the elections of one group.
+//! Judges the elections of one Raft group, from the lines that its library logs by default.
 //!
 //! Any line may be missing, and nothing shows a gap. So each event rests on a single line, and
 //! commits are not judged: a winner's log end comes from an earlier line than its victory.

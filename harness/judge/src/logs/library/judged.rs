@@ -1,4 +1,7 @@
-//! The findings of a group, and the line behind each of its events.
+//! The findings of a Raft group, and the log line behind each of its events.
+//!
+//! The checker cites events by node, incarnation and sequence number. This table leads back to
+//! their lines, so that a finding can quote them, and `doubts` can test whether they are reliable.
 
 use std::collections::BTreeMap;
 

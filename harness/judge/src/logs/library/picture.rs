@@ -1,4 +1,4 @@
-//! Draws the terms and leaders of a group.
+//! Draws the terms and leaders of a Raft group from its library's log lines, for reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,8 @@
 //! Reads the timestamps of log lines.
+//!
+//! A Raft library's lines have no sequence numbers, and logs are often reversed or concatenated.
+//! Timestamps show whether the lines of one member are in order. They are not compared across
+//! members.
 
 use std::sync::LazyLock;
 

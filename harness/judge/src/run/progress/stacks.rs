@@ -1,4 +1,8 @@
-//! Gives each symptom its node, its onset, and the stack that refines its signature.
+//! Gives each symptom (a lack of progress) its node, its onset, and the stack that refines its
+//! signature.
+//!
+//! Different hangs look alike to clients. Adding the function in which a thread is stuck to the
+//! signature keeps them apart, so that a user who accepts one as known still sees the others.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

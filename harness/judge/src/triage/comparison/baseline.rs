@@ -1,4 +1,8 @@
-//! Withdraws the acceptance of a failure that the soak as a whole contradicts.
+//! Withdraws the acceptance of a known failure that the soak as a whole contradicts.
+//!
+//! A known failure (an entry) is matched run by run, so it can hide a new bug with the same
+//! signature. The soak therefore still fails if the failure is significantly more frequent than its
+//! usual rate (the baseline), is back after it was gone, or occurs at another source line.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,8 @@
 //! Finds the outages of one window, in one pass over its operations.
+//!
+//! A window is a period in which the active faults leave a majority, which must therefore serve. A
+//! time without a success proves nothing if clients were idle or missed the leader, so each outage
+//! also records whether every node of the majority was tried.
 
 use cluster::nemesis::impact::{NodeSet, members};
 use cluster::time::Nanos;
