@@ -1,4 +1,6 @@
-//! Stops a run once its search is over, and a lockstep run once it shows the wanted failure.
+//! Stops a run once its search is over, and a lockstep run once it shows the wanted failure. A
+//! search such as shrinking asks only whether that failure occurs, so the rest of the run would be
+//! wasted.
 //!
 //! A lockstep run never yields to its task, so only its watcher can notice either.
 

@@ -1,4 +1,8 @@
-//! Reads a run's findings for [`judge::triage`], each with the steps that preceded it.
+//! Reads a run's findings for [`judge::triage`], each with its *steps*: the faults that preceded
+//! it, and the kinds of operation on its keys.
+//!
+//! Different bugs can share a signature, so a known failure may also require certain steps. Triage
+//! does no I/O, so they are read from the run's directory here.
 
 use std::collections::{BTreeMap, BTreeSet};
 

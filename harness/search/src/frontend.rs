@@ -1,4 +1,6 @@
-//! The interface from a search to its user.
+//! The interface through which a search reports progress and errors, and builds a system.
+//!
+//! This crate does not print, so the command that calls it supplies the implementation.
 
 use results::Settings;
 

@@ -1,4 +1,7 @@
 //! Reads a `--known` file, and suggests entries for it.
+//!
+//! The file lists the failures that the user accepts, so that a product's open bugs do not fail
+//! every soak. A suggested entry has an expiry date, after which its failure counts again.
 
 use std::path::Path;
 use std::time::Duration;

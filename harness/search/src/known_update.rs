@@ -1,5 +1,7 @@
-//! Derives the known-failures file that accepts a soak from the user's own, whose layout and
-//! comments it keeps.
+//! Derives a soak's `known.toml`: the user's `--known` file, with the entries added or amended that
+//! would accept this soak's failures.
+//!
+//! The result is meant to replace the user's file, so it keeps that file's layout and comments.
 
 use std::collections::BTreeMap;
 use std::path::Path;

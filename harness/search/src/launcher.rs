@@ -1,4 +1,8 @@
 //! Runs one scenario on the calling thread: the body of an executor job.
+//!
+//! Searches such as shrinking run many scenarios on one built system, and mostly ask only whether a
+//! given failure occurs. A `Launcher` holds what those runs share, such as the build and the
+//! condition for stopping.
 
 use std::collections::BTreeSet;
 use std::panic::AssertUnwindSafe;

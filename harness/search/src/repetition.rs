@@ -1,7 +1,8 @@
-//! Repeats a scenario under variations. Variants, regression tests, and the trials of shrinking,
-//! of bug reports and of `--base` all use this loop, and [`Wanted::classify`] for a pass.
+//! Runs variations of a scenario, such as other seeds, to measure how often a failure recurs.
 //!
-//! Each caller derives its own seeds, on which stored rates depend.
+//! `replay --variants`, regression tests, shrinking, bug reports and `--base` all use this loop,
+//! and [`Wanted::classify`] to decide whether a run counts as a pass. Each caller derives its own
+//! seeds, on which stored rates depend.
 
 use judge::signature::Signature;
 use judge::triage::known::Known;

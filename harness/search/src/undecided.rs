@@ -1,4 +1,7 @@
 //! States why a run without a failure is no evidence that the failure is gone.
+//!
+//! For example, another failure cut it short, or no fault took effect. Triage decides this, and
+//! regression tests and `replay --variants` report the sentence and the exit code given here.
 
 use judge::REGRESSION;
 use judge::triage::trial::Doubt;

@@ -1,6 +1,10 @@
-//! Settles a suspicion: shrinks it while the base lacks the finding, and then runs the result on
-//! both builds, under fresh seeds and at several paces. It is left once it promises no blame, and a
-//! later visit continues its trials.
+//! Decides whether a change introduced a finding that the base build lacked under the same seed (a
+//! *suspicion*).
+//!
+//! One seed proves little, because any change of timing gives another execution. So the scenario is
+//! shrunk while the base lacks the finding. The result then runs on both builds, under fresh seeds
+//! and with its times stretched by several factors; each such pair of runs is a *trial*. A *visit*
+//! ends once the trials are unlikely to blame the change, and a later visit continues them.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,10 +1,11 @@
-//! Builds the base, and mounts it where the candidate is.
+//! Builds the *base* of `--base`, the version before a change, and mounts it at the path of the
+//! changed build, the *candidate*. One seed should give the same execution on both.
 //!
 //! A program copies its path and environment to its heap, so they move its schedule. But a base at
-//! the candidate's path may load the candidate's libraries, and would then share its regressions.
-//! A placement is therefore used only while its runs open no other files than the base does at home.
-//! Even at home, a variable such as `LD_LIBRARY_PATH` can lead it into the candidate's tree. It must
-//! then see its own tree there, or its runs do not count.
+//! the candidate's path may load the candidate's libraries, and would then share its regressions. A
+//! placement is therefore used only while its runs open no other files than the base does at its
+//! own path (*at home*). Even at home, a variable such as `LD_LIBRARY_PATH` can lead it into the
+//! candidate's tree. It must then see its own tree there, or its runs do not count.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;

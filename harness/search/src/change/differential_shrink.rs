@@ -1,4 +1,8 @@
-//! Shrinks a suspicion, keeping a step only while the base lacks the finding.
+//! Shrinks a scenario that has a finding on the changed build but not on the base build (`--base`).
+//!
+//! Ordinary shrinking preserves only the signature, so it could end at an old bug that both builds
+//! have. Here each smaller scenario that fails also runs on the base, and is kept only while the
+//! base lacks the finding.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

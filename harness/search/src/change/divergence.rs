@@ -1,4 +1,7 @@
-//! The time at which two lockstep runs of one seed first differ.
+//! Finds the time at which the lockstep runs of one seed on two builds first differ.
+//!
+//! If the runs were equal until just before a failure that only the changed build has, that failure
+//! probably comes from the change.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};

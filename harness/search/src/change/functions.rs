@@ -1,4 +1,7 @@
 //! The functions that a change touched, and the runs that reached them.
+//!
+//! A soak with `--base` says little about code that it did not execute. The functions that differ
+//! between the two binaries are therefore looked up in its code coverage.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,8 @@
-//! A run's history without its times, which a change may move.
+//! A run's history without its times, for comparing the runs of one seed on two builds.
+//!
+//! A change may move the times without changing any result, so requests and outcomes are compared.
+//! Hashes by key help to tell whether two findings are equal, and reports show the first operation
+//! that differs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,8 @@
-//! Repeats a run of the candidate on the base, and reads both for [`judge::triage::pair`].
+//! Repeats a run of the changed build (the *candidate*) on the build before the change (the
+//! *base*), with the same scenario and seed.
+//!
+//! It reads the findings and histories of both runs for [`judge::triage::pair`], which does no I/O,
+//! and decides which findings the base has too.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,5 @@
-//! Describes the conclusion of an attribution, for terminals, Markdown and JUnit.
+//! Describes whether a change introduced a failure (`--base`), and the evidence for that, for
+//! terminals, Markdown and JUnit.
 
 use std::fmt::Write as _;
 use std::path::Path;

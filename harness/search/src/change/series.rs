@@ -1,4 +1,8 @@
-//! Runs one scenario on both builds, under fresh seeds and at several paces.
+//! Runs one scenario on a changed build and on its base under fresh seeds, to compare their failure
+//! rates. Each pair of runs is a *trial*.
+//!
+//! Trials also stretch the scenario's times by several factors (*paces*). Otherwise a change that
+//! only alters a timeout could be blamed for an old bug, which the base shows at another pace.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,8 @@
 //! Bisects for the time at which the failure rate of branches rises.
+//!
+//! A *branch* repeats a failing run up to some time, and then continues with a new seed. The rise
+//! therefore locates the event that made the failure likely. Each rate is estimated from a sample
+//! of branches (a *probe*), so a rise is also tested for significance.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

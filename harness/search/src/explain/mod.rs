@@ -1,4 +1,8 @@
 //! Finds the moment at which a lockstep run's failure became likely, by branching it.
+//!
+//! The cause of a failure can lie long before its symptom. A *branch* repeats the run up to some
+//! time, and then continues with a new seed. Branches that start after the decisive event fail more
+//! often than those before it, so `explain` lists the events at which that rate rises.
 
 mod bisect;
 

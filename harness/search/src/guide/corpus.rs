@@ -1,5 +1,9 @@
-//! The corpus: the states that runs have reached, with their counts and the moments that reproduce
-//! them.
+//! The corpus of the guided search: the states that runs have reached, with their counts and the
+//! places at which they occurred.
+//!
+//! As in a coverage-guided fuzzer, rare states are preferred as starting points. A new run (a
+//! *branch*) repeats an earlier one up to such a place, and then continues with a new seed. `Site`
+//! here means that place: a run, a time and a node.
 
 use std::collections::{BTreeMap, BTreeSet};
 

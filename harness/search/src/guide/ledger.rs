@@ -1,6 +1,13 @@
-//! The ledger: the points that subjects reach, and the combinations that episodes have covered.
+//! The *ledger*: the combinations that the search of episodes has tried, so that later runs can
+//! prefer the others.
 //!
-//! It holds only names, so it stays valid when the product is rebuilt, and merging is a union.
+//! An *episode* starts an operation or a recovery (the *subject*), and holds its thread at a code
+//! location (the *point*). Other operations or a fault (the *rivals*) run meanwhile, and a last
+//! step (the *aftermath*), such as a restart, exposes any damage. Random faults rarely hit one such
+//! combination.
+//!
+//! The ledger also has the points that each subject reaches. It holds only names, so it stays valid
+//! when the product is rebuilt, and merging is a union.
 
 mod planner;
 pub mod sequences;

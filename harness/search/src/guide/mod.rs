@@ -1,5 +1,8 @@
-//! The searches that learn from earlier runs. The guided search branches from moments at which a
-//! run reached a rare state, and the search of episodes covers the combinations of a [`ledger`].
+//! The searches that learn from earlier runs.
+//!
+//! The guided search repeats a run up to a rare state, and continues it with a new seed (a
+//! *branch*). The search of *episodes* holds a thread at a code location while other operations or
+//! a fault run, and records the combinations that it has covered in a [`ledger`].
 //!
 //! [`signals`] reads what a run reached, the [`Corpus`] remembers it, and the [`Guide`] chooses the
 //! next run. A run is a scenario with a seed, and branches or episodes, so it replays without the

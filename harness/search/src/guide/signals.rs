@@ -1,4 +1,8 @@
 //! Reads the states that a run reached from its records.
+//!
+//! This is the feedback of the guided search, as coverage is a fuzzer's. A state is a protocol
+//! event with its conditions, a crash point or a code location. Its time is kept, so that a later
+//! run can repeat this one up to there, and continue with a new seed.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

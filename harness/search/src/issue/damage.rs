@@ -1,4 +1,7 @@
-//! A failure in the product's terms: its damage, and what should have happened.
+//! Describes a failure in the product's terms: its damage, and what should have happened.
+//!
+//! The reader of a bug report does not know the names of whitewater's checks and anomalies. So
+//! `lost-message`, for example, becomes "An acknowledged message is lost".
 
 const UNTIL_ACKED: &str =
     "the read below returns that message, which a consumer has not acknowledged";

@@ -1,7 +1,8 @@
 //! The bug report of a failing run: one page of Markdown for a reader who does not know whitewater.
 //!
-//! [`setup`] and [`steps`] say how to reproduce the failure with the product alone, [`script`] does so,
-//! and [`trials`] measures how readily it occurs. All text from the run goes through [`cluster::words::markdown`].
+//! `setup` and `steps` say how to reproduce the failure with the product alone, `script` does so,
+//! and [`trials`] measures how readily it occurs. All text from the run goes through
+//! [`cluster::words::markdown`].
 
 pub mod damage;
 mod script;

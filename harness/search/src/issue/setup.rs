@@ -1,4 +1,4 @@
-//! The section "Setup": the product's version, and how its servers were started.
+//! The section "Setup" of a bug report: the product's version, and how its servers were started.
 
 use std::fmt::Write as _;
 use std::path::Path;

@@ -1,4 +1,6 @@
-//! Operations as shell commands, for the clients that a system file describes.
+//! Renders operations as shell commands, for the clients that a system file describes.
+//!
+//! The reader of a bug report can then send the same requests without whitewater.
 
 use std::collections::{BTreeMap, BTreeSet};
 

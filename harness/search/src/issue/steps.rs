@@ -1,5 +1,5 @@
-//! The section "Steps": the requests, faults and restarts up to the finding, and in parentheses what
-//! the product did by itself.
+//! The section "Steps" of a bug report: the requests, faults and restarts up to the finding, and in
+//! parentheses what the product did by itself.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

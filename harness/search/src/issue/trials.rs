@@ -1,4 +1,7 @@
 //! Measures whether a lockstep failure also occurs with other seeds, and in real time.
+//!
+//! A bug report states the results, because its reader will try to reproduce the failure without
+//! whitewater's deterministic scheduling.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,7 @@
 //! The runs of one regression test: its own seed, its variations, and then other seeds.
+//!
+//! Any change to a binary or its host can move the schedule, so the recorded seed may pass although
+//! the bug remains. The further runs tell that from a fix.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,7 @@
 //! The anomalies of a history or run, by violated check.
+//!
+//! `reproduce` compares those of each run with those of the given history, to decide whether the
+//! run shows the same kind of failure.
 
 use std::collections::BTreeSet;
 use std::fmt;

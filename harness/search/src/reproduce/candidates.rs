@@ -1,5 +1,8 @@
-//! Draws scenarios from a translated history. The seed decides the details that the history does
-//! not record.
+//! Generates the scenarios with which `reproduce` tries to repeat the anomaly of a given history.
+//!
+//! They start from the history's faults and operations, translated for the system under test. The
+//! seed decides the details that the history does not record, and a `Tactic` how much of it is
+//! kept.
 
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Range;

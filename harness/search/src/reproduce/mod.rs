@@ -1,4 +1,7 @@
-//! Reproduces the anomaly of a history that has no run directory.
+//! Reproduces the anomaly of a history that has no run directory, such as one from a Jepsen test.
+//!
+//! Such a history has no seed to replay. Its faults and operations are therefore translated into
+//! scenarios, which run until one shows the same kind of anomaly.
 //!
 //! `subject` checks the history, and `loss` refines its anomaly. `recording` reads it, and `reports`
 //! the values of its nemesis events. `faults`, `operations` and `requests` translate it. `workload`

@@ -1,4 +1,7 @@
-//! Extracts the operations, nemesis events, clients and nodes from a history.
+//! Extracts the operations, nemesis events, clients and nodes from a history, such as Jepsen's.
+//!
+//! `reproduce` translates this `Recording` into scenarios. A history can be long, so the number of
+//! operations and events that it keeps is bounded.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::ops::Range;

@@ -1,4 +1,6 @@
-//! Checks a history, and names its anomalies.
+//! Checks the history that `reproduce` is given (its *subject*), and names its anomalies.
+//!
+//! They are the target of the search, which names the anomalies of its own runs here too.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

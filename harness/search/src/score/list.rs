@@ -1,4 +1,7 @@
-//! Lists of known bugs.
+//! Reads the lists of known bugs on which `score` measures searches.
+//!
+//! An entry gives a bug's scenario, and says how to recognise the bug among a run's findings.
+//! Without a list file, the bugs are the system's seeded ones (`--bug`).
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,7 +1,8 @@
-//! Measures how fast searches find known bugs.
+//! Measures how fast searches find known bugs, so that searches and heuristics can be compared.
 //!
-//! Each finished trial is a line in the output directory, keyed by a digest of its inputs. A later
-//! command skips the trials that it finds there, which is how scores resume and shards merge.
+//! A *trial* is one search, with a limit on CPU time. Each finished trial is a line in the output
+//! directory, keyed by a digest of its inputs. A later command skips the trials that it finds
+//! there, which is how scores resume and shards merge.
 
 pub mod list;
 pub mod table;

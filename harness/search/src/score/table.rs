@@ -1,4 +1,5 @@
-//! The statistics of trials.
+//! The statistics that `score` reports for each search and bug: how many attempts (*trials*) found
+//! the bug, and at what cost.
 
 use std::collections::BTreeSet;
 

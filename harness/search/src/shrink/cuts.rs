@@ -1,4 +1,8 @@
-//! The first candidates: the parts of a run that its finding suggests, the smallest first.
+//! The first candidates of shrinking (*cuts*): the parts of a run that its finding suggests, the
+//! smallest first.
+//!
+//! A finding often cites the operations or names the keys that matter. Trying those first, with few
+//! faults or none, can remove most of a scenario in a few runs, where ddmin would need many.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

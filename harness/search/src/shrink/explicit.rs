@@ -1,4 +1,7 @@
 //! Converts a recorded run into an explicit scenario: one that scripts its faults and operations.
+//!
+//! Shrinking needs this form, so that removing one fault or operation does not change the random
+//! choice of the others.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

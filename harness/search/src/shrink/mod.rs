@@ -13,14 +13,15 @@
 //! real time. The time budget bounds the total.
 //!
 //! 1. [`explicit`] turns the failing run into a scenario that scripts its faults and operations,
-//!    so that removing one of them does not redraw the others. [`cuts`] keep what its finding suggests.
-//! 2. [`passes`] remove faults, operations, nodes and time until a fixed point. The [`shrinker`]
+//!    so that removing one of them does not redraw the others. `cuts` keep what its finding
+//!    suggests.
+//! 2. `passes` remove faults, operations, nodes and time until a fixed point. The `shrinker`
 //!    tests their candidates in parallel, with a deterministic or a statistical oracle.
-//! 3. A confirmation run records the result's timeline ([`outcome`]). It first tries [`spacing`].
-//! 4. [`robust`] prefers a result that fails under many seeds, and so on other builds. Further runs
+//! 3. A confirmation run records the result's timeline ([`outcome`]). It first tries `spacing`.
+//! 4. `robust` prefers a result that fails under many seeds, and so on other builds. Further runs
 //!    measure its failure rate.
 //!
-//! [`lockstep`] and [`real_time`] drive these steps and divide the budget among them.
+//! `lockstep` and `real_time` drive these steps and divide the budget among them.
 
 mod cuts;
 mod ddmin;

@@ -1,6 +1,7 @@
-//! A cell of a soak's matrix, and whether it continues the cell of an earlier soak.
+//! One configuration of a soak (a *cell*): a combination of the values that `--vary` lists.
 //!
-//! Defaults change between releases, so cells are compared by what the user gave.
+//! A soak resumes an earlier one, uses its corpus or compares failures with it only if their cells
+//! match. Defaults change between releases, so cells are compared by what the user gave.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,6 @@
 //! Aggregates the runs of a soak. The result does not depend on the order in which they are added.
+//!
+//! The scheduler chooses runs from these totals, and the summary is computed from them.
 
 pub(crate) mod contrast;
 pub mod discovery;

@@ -1,7 +1,11 @@
-//! Chooses the episodes of a run: uncovered pairs first, and then uncovered triples.
+//! Chooses the episodes of a run from the combinations that earlier runs have not covered.
+//!
+//! An *episode* holds an operation or a recovery (the *subject*) at a code location (the *point*),
+//! runs other operations or a fault (the *rivals*), and ends with a step that exposes damage (the
+//! *aftermath*). Uncovered pairs of these parts come first, and then uncovered triples.
 //!
 //! The choice among those is random, so that shards need not coordinate. It is weighted, because a
-//! night rarely covers everything: each subject gets a similar share, and rare points come first.
+//! soak rarely covers everything: each subject gets a similar share, and rare points come first.
 
 use std::collections::{BTreeMap, BTreeSet};
 

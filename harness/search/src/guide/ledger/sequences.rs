@@ -1,8 +1,9 @@
-//! The coarse part of the ledger: each kind of operation and each action, followed by each kind of
-//! restart, change of leader and catch-up.
+//! Plans and records *sequences*: each kind of operation and each operator action, followed by each
+//! kind of restart, change of leader and catch-up.
 //!
-//! Many bugs need no particular point, only a request whose effect a recovery then mishandles. There
-//! are few such sequences, so they come before any point.
+//! Many bugs need no thread to be held at a particular code location, only a request whose effect a
+//! recovery then mishandles. There are few such sequences, so the search tries them before any code
+//! location. Each is tried as an *episode*, a short experiment on a healthy cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 

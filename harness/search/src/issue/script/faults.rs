@@ -1,4 +1,6 @@
-//! The faults that a script can inject, and the crash that it looks for.
+//! The part of a bug report's shell script that injects faults, and recognises the recorded crash.
+//!
+//! The script runs without whitewater, so this module also says which faults a shell cannot inject.
 
 use std::collections::BTreeMap;
 

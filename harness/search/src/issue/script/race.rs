@@ -1,4 +1,4 @@
-//! Which overlaps of SQL statements a script cannot repeat.
+//! Finds the overlaps of SQL statements that a bug report's shell script cannot repeat.
 //!
 //! It can repeat only a wait for a row lock, which lasts until the script ends the holder's
 //! transaction. Any other statement may be faster or slower than in the run.

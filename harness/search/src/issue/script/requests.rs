@@ -1,4 +1,7 @@
-//! The requests of a script, and what their replies must be.
+//! The client requests in a bug report's shell script, and what their replies must be.
+//!
+//! The script has no checker, so it compares replies with those of the recorded run to recognise
+//! the failure.
 
 use std::collections::BTreeSet;
 

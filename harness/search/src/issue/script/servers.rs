@@ -1,4 +1,4 @@
-//! The part of a script that supplies the files, and starts the servers.
+//! The part of a bug report's shell script that supplies the files, and starts the servers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! The SQL statements of a script; `sql.sh` has the functions that they use.
+//! The SQL statements of a bug report's shell script; `sql.sh` has the functions that they use.
 
 use cluster::manifest::Start;
 use cluster::system::api::Tool;

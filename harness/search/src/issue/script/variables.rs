@@ -1,4 +1,7 @@
 //! Puts variables in place of paths and secrets, in shell code that is already quoted.
+//!
+//! A bug report's script runs on another machine, where the run's paths do not exist, and it must
+//! not reveal the run's secrets.
 
 use std::collections::BTreeSet;
 use std::ops::Range;

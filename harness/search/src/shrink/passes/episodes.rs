@@ -1,4 +1,5 @@
-//! The pass that removes episodes.
+//! The shrinking pass that removes episodes: the short experiments, such as a forced race, that a
+//! scenario runs one after another.
 
 use results::Settings;
 use results::scenario::Episode;

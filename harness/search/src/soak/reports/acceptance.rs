@@ -1,4 +1,9 @@
-//! What a summary says about known failures: the use of each entry, and the entries to add.
+//! The part of a soak's summary about known failures, which do not fail the soak.
+//!
+//! An *entry* describes one known failure: its signature, and optionally its *needs*, the faults
+//! and operations that must precede it. The summary shows what each entry accepted, so that the
+//! user can notice one that is unused, too broad or about to expire. It also suggests entries for
+//! new failures.
 
 use std::collections::BTreeMap;
 

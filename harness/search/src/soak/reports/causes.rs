@@ -1,4 +1,8 @@
-//! The rows of the table of causes: this soak's failures, and the earlier ones that it did not see.
+//! The data for a summary's table of causes: this soak's failures, and those of earlier soaks that
+//! it did not see.
+//!
+//! One bug can produce several signatures. A signature that only follows another can therefore be
+//! listed as its consequence, instead of getting a row of its own.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,4 +1,8 @@
 //! The part of a soak's reports that answers whether a change introduced a failure.
+//!
+//! With `--base`, a soak compares the changed build with the build before it (the *base*). This
+//! part gives the conclusion for each signature, and names the changed functions that no run
+//! reached.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,4 +1,8 @@
-//! The table that decides a morning. `summary.md` and `serve` show the same rows.
+//! Formats a soak's table of failures: how often each occurred, and how that compares with earlier
+//! soaks. `summary.md` and `serve` show the same rows.
+//!
+//! The table shows the reader of a nightly soak which failures call for a decision. Accepted known
+//! failures call for none, so they share one row.
 
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,12 @@
-//! Divides the time of a soak with `--base` between runs and attributions.
+//! Divides the time of a soak with `--base` between new runs and *attributions*: repeated runs that
+//! decide whether the change introduced a failure.
 //!
-//! It opens with plain seeds on both builds. From then on, leads and unexamined signatures precede
-//! new runs, and all other suspicions get the spare time.
+//! A *suspicion* is a finding that the base build lacked under the same seed. It is a *lead* if the
+//! evidence points to the change but is not yet significant, and a *doubt* if nothing else points
+//! to it.
+//!
+//! The soak opens with plain seeds on both builds. From then on, leads and unexamined signatures
+//! precede new runs, and all other suspicions get the spare time.
 
 use std::collections::BTreeMap;
 use std::path::Path;

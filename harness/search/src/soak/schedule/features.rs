@@ -1,4 +1,8 @@
-//! Reads what [`crate::soak::tally::contrast`] counts in one run: its features, and when each failure began.
+//! Reads the *features* of one run, such as its options, faults and kinds of log line, and when
+//! each of its failures began.
+//!
+//! [`crate::soak::tally::contrast`] counts them over a soak, to find what sets the runs of a
+//! failure apart from the others.
 
 use std::collections::BTreeMap;
 

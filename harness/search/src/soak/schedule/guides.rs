@@ -1,4 +1,5 @@
-//! The guides of a soak's cells, and the files that carry their corpora to later soaks.
+//! Holds the `Guide` of each configuration (cell) of a soak, which chooses runs from the results of
+//! earlier ones. What it has learned, its *corpus*, is saved for later soaks to continue from.
 //!
 //! A soak writes only its own folder, and reads those of others. Shards therefore need no locks.
 

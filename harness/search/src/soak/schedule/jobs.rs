@@ -1,4 +1,7 @@
-//! The jobs of a soak, which its worker threads execute.
+//! The jobs that a soak's worker threads execute: a run, the shrinking of a failure, or a step in
+//! deciding whether a change introduced a failure (`--base`).
+//!
+//! A job also reads the files of its run, which keeps that I/O off the scheduler's thread.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};

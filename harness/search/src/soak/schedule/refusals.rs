@@ -1,4 +1,8 @@
-//! Finds the templates without which others no longer succeed.
+//! Finds the command templates of the workload `api` without which others stop succeeding.
+//!
+//! A soak omits a template from most runs if it seems to cause a frequent failure (`stages`). If
+//! other templates depend on that one, they would go untested too. So this module compares how
+//! often each template is refused in runs with and without the omitted one.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,7 @@
 //! Chooses the runs that retry the failures of earlier soaks: first a failure's own seed, and then
 //! other seeds, until it recurs, is gone, or has used the budget for shrinking one failure.
+//!
+//! A rare failure can be absent from a soak by chance, so its absence alone does not show a fix.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};

@@ -1,7 +1,11 @@
-//! The order of a soak of the workload `api` or of the SQL client, and the damping of templates.
+//! Chooses the kind of each run in a soak of the workload `api` or of the SQL client.
 //!
-//! Most differences need no fault and are soon overwritten, so dense runs come first. Restarts and
-//! actions follow, and then all faults. The earlier stages keep a share of the later runs.
+//! Most differences between replicas need no fault and are soon overwritten, so *dense* runs, with
+//! a high rate of commands and no faults, come first. Restarts and operator actions follow, and
+//! then all faults. The earlier stages keep a share of the later runs.
+//!
+//! A command template that seems to cause a frequent failure is omitted from most runs (*damped*),
+//! so that this failure does not hide others.
 
 use cluster::system::api::Api;
 use judge::triage::origin::Stage;

@@ -1,4 +1,7 @@
-//! Reads the memory of earlier soaks with the same system and settings.
+//! Reads the failures and failure rates of earlier soaks with the same system and settings.
+//!
+//! Each soak passes them on in the field `memory` of its `summary.json`. Triage compares the
+//! current soak with them, to tell whether a failure is new, more frequent or gone.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

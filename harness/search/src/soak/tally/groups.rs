@@ -1,4 +1,7 @@
 //! Groups of runs that have a failure, or another property, in common.
+//!
+//! A soak may hit one bug in thousands of runs. It therefore reports and shrinks failures by group:
+//! the runs with one signature, kept apart by whether a known failure matches them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

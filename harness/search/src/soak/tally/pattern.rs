@@ -1,4 +1,7 @@
 //! Normalises the reasons of findings, so that reasons differing only in values compare equal.
+//!
+//! One signature can cover different messages. A soak uses these patterns to count the varieties
+//! within a group of failures, and to keep runs that show different ones.
 
 /// The maximum length of a pattern. The start of a reason suffices to distinguish failures.
 const CHARS_MAX: usize = 240;

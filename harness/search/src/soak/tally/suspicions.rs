@@ -1,4 +1,9 @@
-//! The tally of a soak with `--base`: the findings that the base lacked, and what became of them.
+//! The tally of a soak with `--base`: the findings that the base build lacked under the same seed
+//! (*suspicions*), and what became of them.
+//!
+//! One such finding proves little, because any change of timing gives another execution. This
+//! module sums the evidence for each signature, from which the soak decides what to examine next,
+//! and whether to blame the change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

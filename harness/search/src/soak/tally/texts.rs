@@ -1,7 +1,7 @@
-//! The different texts of one accepted signature.
+//! Collects the different messages that a known failure accepted under one signature.
 //!
-//! A signature has no numbers, so an entry for errno 28 also accepts errno 5. A number that takes
-//! only a few values may be such a code, whereas one that takes many is a counter or an id. A
+//! A signature has no numbers, so a known failure for errno 28 also accepts errno 5. A number that
+//! takes only a few values may be such a code, whereas one that takes many is a counter or an id. A
 //! summary quotes a text for each value of the former.
 
 use std::collections::{BTreeMap, BTreeSet};

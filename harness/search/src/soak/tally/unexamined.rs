@@ -1,4 +1,8 @@
-//! What the checks did not examine in the runs whose failures a soak may excuse.
+//! Counts the operations that checks left unexamined after a failure.
+//!
+//! A check may stop at its first violation. If that is a known failure, the soak can pass although
+//! the rest of the history was not checked. The summary therefore says how much was left, and a run
+//! in which nearly all was left counts as cut short.
 
 use std::collections::BTreeMap;
 
