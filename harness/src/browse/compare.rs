@@ -1,4 +1,5 @@
-//! Compares two runs: their configuration, their results, and the first divergent event.
+//! Compares two runs for `whitewater diff`: their configuration, their results and, if both ran in
+//! lockstep, the first divergent event.
 
 use std::collections::BTreeSet;
 use std::fs::File;

@@ -1,4 +1,4 @@
-//! `whitewater check`.
+//! `whitewater check`: judges recorded runs, history files and logs, without starting a cluster.
 
 use std::panic::AssertUnwindSafe;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,6 @@
-//! `whitewater conform`.
+//! `whitewater conform`: checks a system against the node contract or the Raft test suite.
+//!
+//! This file has the flags and the output. The checks are in `crate::conform`.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,5 @@
-//! `whitewater doctor`.
+//! `whitewater doctor`: lists the kernel features and privileges that whitewater uses, whether this
+//! machine has them, and what each one enables.
 
 use std::path::PathBuf;
 

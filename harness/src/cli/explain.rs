@@ -1,4 +1,7 @@
-//! `whitewater explain`.
+//! `whitewater explain`: finds the time at which the failure of a lockstep run became likely.
+//!
+//! Replays branch off with new seeds at several points in time. The interval in which the failure
+//! rate rises is printed with its events. `search::explain` does the bisection.
 
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;

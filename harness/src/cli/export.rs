@@ -1,4 +1,5 @@
-//! `whitewater export`.
+//! `whitewater export`: writes a run as a bug report, a Perfetto trace, a Jepsen history, an lcov
+//! tracefile, or a pack: an archive with the files that it needs to replay on another machine.
 
 use std::io::{BufWriter, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};

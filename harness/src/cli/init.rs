@@ -1,4 +1,6 @@
-//! `whitewater init`.
+//! `whitewater init`: writes a starter kit, which is the skeleton of a Raft node or the client
+//! program for an unmodified server. With `--compose` it prints a Compose file's system file
+//! instead.
 
 use std::path::PathBuf;
 

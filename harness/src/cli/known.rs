@@ -1,4 +1,7 @@
-//! `--known` of `check` and `exec`.
+//! `--known` of `check` and `exec`: reads the file of known failures, and applies it to verdicts.
+//!
+//! A known failure does not affect the exit code until it expires, so that an open bug does not
+//! fail CI while a new one does.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! `whitewater list`.
+//! `whitewater list`: prints the names that flags and scenarios accept, such as those of systems,
+//! workloads, faults and seeded bugs, with a summary of each.
 
 use checker::families::{self, Failures, Family, raft};
 use checker::invariants::Invariant;

@@ -1,4 +1,5 @@
-//! `whitewater list sites`.
+//! `whitewater list sites`: lists the code locations (sites) in a system's binaries and shared
+//! libraries at which a scenario can stall a thread or trigger a fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;

@@ -1,4 +1,5 @@
-//! `whitewater run --regressions`.
+//! `whitewater run --regressions`: runs a directory of saved scenarios as regression tests, and
+//! prints whether each had its expected result. `search::regressions` runs and judges them.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
-//! `whitewater replay`.
+//! `whitewater replay`: repeats a recorded run.
+//!
+//! A lockstep run must repeat exactly, so its first divergence is reported. A real-time run cannot,
+//! so it is repeated several times, and the result is how often its failure recurs.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -1,4 +1,5 @@
-//! `whitewater report`, and the pages that other commands write.
+//! `whitewater report`: writes the HTML report of a run, or the code coverage page of a soak. Other
+//! commands write their HTML reports through this module too.
 
 use std::io::Write;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,7 @@
-//! `whitewater reproduce`.
+//! `whitewater reproduce`: searches for a run with the same anomaly as a history file.
+//!
+//! A history, such as one from Jepsen, has no seed to replay. It is translated into scenarios,
+//! which `search::reproduce` runs against the system.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

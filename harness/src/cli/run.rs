@@ -1,4 +1,5 @@
-//! `whitewater run`.
+//! `whitewater run`: runs a cluster under fault injection, for one seed or a range of seeds, and
+//! checks the result. The scenario comes from a file, from flags, or both; flags win.
 
 use std::path::{Path, PathBuf};
 

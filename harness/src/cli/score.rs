@@ -1,4 +1,5 @@
-//! `whitewater score`.
+//! `whitewater score`: measures how fast each search strategy finds a list of known bugs, in CPU
+//! time. It serves to compare strategies, and to test whether a heuristic helps.
 
 use std::path::{Path, PathBuf};
 

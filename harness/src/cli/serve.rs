@@ -1,4 +1,5 @@
-//! `whitewater serve`.
+//! `whitewater serve`: serves a web interface for a directory of runs, until Ctrl-C. The server is
+//! in `crate::browse::serve`.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;

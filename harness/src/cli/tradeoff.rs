@@ -1,4 +1,5 @@
-//! `whitewater tradeoff`.
+//! `whitewater tradeoff`: puts several systems through the same network partition, and prints a
+//! table that compares their availability and safety on each side.
 
 use std::path::PathBuf;
 use std::time::Duration;

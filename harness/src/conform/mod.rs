@@ -1,4 +1,7 @@
 //! `whitewater conform`: checks a system against the node contract, rule by rule.
+//!
+//! `contract` checks that nodes and client programs follow whitewater's protocol, and `sensitivity`
+//! that a user's workload can detect damage. `raft` is a separate suite of Raft's hard cases.
 
 mod contract;
 pub mod raft;

@@ -1,4 +1,7 @@
-//! Replays a lockstep run to a moment, and freezes it for inspection or serves gdb.
+//! Replays a lockstep run to a chosen point, and freezes it for inspection or serves gdb.
+//!
+//! A lockstep run is deterministic, so a replay recreates the nodes' state before a failure.
+//! `whitewater debug` and `logs --print` build on this.
 
 pub mod foreground;
 pub mod prints;

@@ -1,4 +1,7 @@
 //! Compares a partial replay with the recording.
+//!
+//! A debugger stops a replay early, so its final digest cannot be compared. Comparing the records
+//! so far shows whether the user is looking at the recorded run.
 
 use results::{RunDir, window};
 use search::replay::{Difference, first_difference};

@@ -1,4 +1,7 @@
 //! Runs replays under the tracer's gdb stub, beside the gdb that drives them.
+//!
+//! The tracer already holds the nodes with ptrace, so gdb connects through its remote protocol. A
+//! session may take several replays, because `reverse-continue` runs again from the start.
 
 use std::fs::{DirBuilder, File};
 use std::os::fd::AsRawFd as _;

@@ -1,4 +1,5 @@
-//! The syntax of a print statement. Its parts are left to gdb.
+//! Parses the argument of `logs --print`: `LOCATION[, EXPRESSION...] [if CONDITION]`. It splits the
+//! text, and leaves the parts for gdb to interpret.
 
 use std::str::FromStr;
 

@@ -1,4 +1,5 @@
-//! The shell, gdb and core dumps of a frozen node.
+//! The tools of `whitewater debug` for a frozen node, whose processes were stopped during a replay:
+//! a shell in a copy of its directory, gdb, and core dumps.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::fs::MetadataExt as _;

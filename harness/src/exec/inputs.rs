@@ -1,4 +1,7 @@
 //! The environment and the stdin of a command, which are the same for all seeds.
+//!
+//! A seed of `whitewater exec` repeats only with the same inputs. So stdin is read once and kept,
+//! and variables that a shell changes between commands are dropped.
 
 use std::io::{IsTerminal as _, Read as _};
 use std::sync::OnceLock;

@@ -1,4 +1,7 @@
-//! Runs one command under the tracer, with random stalls.
+//! Runs one command deterministically under ptrace, for `whitewater exec`.
+//!
+//! There is no cluster, workload or nemesis. The seed decides the thread schedule, and stalls
+//! threads at random code locations (sites) to expose races, such as those of a flaky test.
 
 pub mod inputs;
 mod private_tmp;

@@ -1,4 +1,7 @@
 //! Schedules random stalls for a command whose duration and timeouts are unknown.
+//!
+//! A stall holds a thread at a code location (a site) while the others run, which widens race
+//! windows. A token bucket limits the stall time, so that correct tests do not time out.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
-//! Unpacks into the cache. A pack is untrusted, so every write goes through an image's [`Tree`].
+//! Unpacks a pack, which is a run with copies of the files that it used, into the cache.
+//!
+//! The copies are rebuilt as a root directory, from which a replay runs the recorded programs. A
+//! pack is untrusted, so every write goes through the [`Tree`] that also extracts container images.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};

@@ -1,4 +1,7 @@
-//! Copies the files that a run used, into a soak's directory or an archive.
+//! Packs a run: copies the files that it used, so that it replays on another machine.
+//!
+//! A soak keeps the copies in its own directory, within its disk quota, and `export` writes them to
+//! an archive. Files that look like keys or password files are left out.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

@@ -1,4 +1,7 @@
 //! Lists what differs between a recorded run and a replay that diverged from it.
+//!
+//! A deterministic run repeats only under the same conditions. `replay` prints these differences in
+//! files, binaries, environment, CPU and kernel as the possible causes, the likeliest first.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

@@ -1,4 +1,7 @@
 //! Finds the first divergence between the records of two runs.
+//!
+//! Unequal digests show that a deterministic replay diverged, but not where. So the fault logs,
+//! histories, message logs and traces are compared, and the earliest differing line is reported.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

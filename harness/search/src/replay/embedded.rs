@@ -1,4 +1,6 @@
-//! Verifies the copies in a run directory and extracts them into the cache.
+//! Verifies the files that are embedded in a run directory, and extracts them into the cache. They
+//! are copies of the run's system file, workload files and scripts, for a replay without the
+//! originals.
 //!
 //! Only listed files are extracted, so an unlisted one cannot shadow a module. The cache outlives
 //! the command because replays and shrunk scenarios refer to the extracted files.

@@ -1,4 +1,8 @@
 //! Finds a recorded run's inputs on this machine, and reports what is missing or differs.
+//!
+//! The system file, workload files and binaries may have moved or changed since the run. A run
+//! directory may also come from a stranger, so the copies in it are used only with
+//! `--trust-embedded`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

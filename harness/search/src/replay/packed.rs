@@ -1,4 +1,8 @@
-//! Points a recorded scenario at the files of its pack.
+//! Points a recorded scenario at the files of its pack: the copies of the programs and files that
+//! the run used.
+//!
+//! They let the run replay on a machine that lacks the originals, and need `--trust-embedded`. The
+//! paths are mapped back to the originals when the user tests a build of their own.
 
 use std::path::{Path, PathBuf};
 

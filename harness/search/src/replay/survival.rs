@@ -1,4 +1,7 @@
-//! What a replay has kept of the recorded run, typically after a rebuild.
+//! Tells whether a replay still has the history and the failure of the recorded run.
+//!
+//! After a rebuild, the digest of a deterministic run may differ although the clients saw the same.
+//! `replay` uses this weaker comparison to tell the user what has changed.
 
 use judge::causes::findings;
 use results::{RunDir, RunVerdict};

@@ -1,4 +1,8 @@
-//! What Antithesis derives from a project's images, and what whitewater leaves out of a project.
+//! Support for projects that were written for Antithesis, a deterministic testing service.
+//!
+//! It collects the SDK assertions in the Python sources of the images, so that those which a run
+//! does not reach are known too. It also finds the service that switches faults off and on, which
+//! must not get faults itself, and lists the resource limits that whitewater does not enforce.
 
 mod python;
 

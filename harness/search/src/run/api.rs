@@ -1,4 +1,8 @@
-//! The part of `[api]` that one run uses.
+//! Sets up the workload `api`, which generates commands from the templates in a system file's
+//! `[api]`.
+//!
+//! The templates come in groups of related commands. A random run uses one or two groups, because
+//! commands on the same few objects interact most.
 
 use std::sync::Arc;
 use std::time::Duration;

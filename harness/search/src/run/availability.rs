@@ -1,5 +1,8 @@
-//! Sets up a run with `availability`: the conditions under which progress is required, the
-//! defaults, and the faults that the run draws.
+//! Sets up a run with `availability`, which requires progress during the faults that the system
+//! tolerates, and not just after they are healed.
+//!
+//! This module derives the conditions under which progress is required, raises the default timeout
+//! and length of the run to suit them, and selects the kinds of random faults.
 
 use std::time::Duration;
 

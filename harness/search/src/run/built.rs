@@ -1,5 +1,7 @@
-//! A loaded and built system, with the output of its `describe` command. All scenarios of the
-//! system share this state.
+//! Loads and builds the system under test, and runs its `describe` command, which reports its
+//! version and features.
+//!
+//! A build may take minutes, so all scenarios of the system share the result.
 
 use cluster::host::command::Watch;
 use cluster::system::{self, ElectionTimeouts, Options, Places, System, SystemError};

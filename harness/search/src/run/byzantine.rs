@@ -1,4 +1,7 @@
-//! The Byzantine nodes of a scenario: how many it has, and which ones a seed draws.
+//! Decides how many nodes of a scenario are Byzantine, and which ones for each seed.
+//!
+//! These nodes get the fault `lie`, or a twin: a second instance with the same identity. By default
+//! there are as many as the system's fault model tolerates. Clients use the correct nodes.
 
 use cluster::nemesis::kinds::lie;
 use cluster::nemesis::kinds::twins;

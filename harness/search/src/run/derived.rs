@@ -1,4 +1,8 @@
 //! The parameters of a run that follow from the scenario, the system and the seed.
+//!
+//! Examples are the nodes' options, the kinds of random faults, the timeouts and the disk model.
+//! They depend on each other: a seed whose options rely on clocks, for example, may get no clock
+//! faults. `plan` and `setup` build the run from them.
 
 use std::time::Duration;
 

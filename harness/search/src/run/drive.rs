@@ -1,4 +1,7 @@
 //! Drives one run on its backend, from the first process to the last record.
+//!
+//! It joins the plan, the nodes' launcher and the recorder, hands them to the engine's real-time or
+//! lockstep driver, and records how the run ended. The caller, `execute`, then judges the run.
 
 use std::io::Read as _;
 use std::time::{Duration, Instant};

@@ -1,4 +1,7 @@
 //! Runs a seed once or repeatedly, and judges and compares the runs.
+//!
+//! Repeating a seed in lockstep checks determinism: each run must have the replies, the digest and
+//! the verdicts of the first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

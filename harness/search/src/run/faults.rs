@@ -1,4 +1,9 @@
-//! Selects a scenario's faults and scripted operations, and checks them against the system's model.
+//! Selects a scenario's faults and scripted operations, and checks them against the system's fault
+//! model.
+//!
+//! A failure under a fault that the system does not promise to tolerate need not be a bug. A group
+//! of faults therefore yields only the tolerated kinds, whereas a kind that the user names is
+//! selected whenever it is supported.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,8 @@
 //! Sets up the fault `adversary`: the messages that it targets, and the single asynchronous period
 //! before the global stabilisation time (`gst`).
+//!
+//! Under partial synchrony, a protocol must be safe at all times, but live only after that time.
+//! The period becomes a scripted fault, so replay and shrinking need no special case for it.
 
 use checker::families::{self, Progress};
 use cluster::nemesis::kinds::adversary::{Aim, KIND};

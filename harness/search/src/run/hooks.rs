@@ -1,4 +1,7 @@
-//! Instrumentation of a run that a scenario cannot express. `conform` uses it.
+//! Changes to a run that a scenario cannot express, such as wrapping its workload, rewriting
+//! messages, or leaving killed nodes down.
+//!
+//! `conform` uses them for its experiments on a system.
 
 use cluster::net::Rewrite;
 use cluster::system::System;

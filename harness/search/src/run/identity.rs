@@ -1,4 +1,7 @@
 //! Identifies the version of the system, and the files and programs on which its runs depend.
+//!
+//! A version string does not change with each rebuild, so the files are hashed. The digests tell a
+//! replay or a resumed soak whether it still tests the same build.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

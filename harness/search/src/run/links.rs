@@ -1,4 +1,6 @@
 //! Creates run directories, and decides which of them the `latest` symlink points to.
+//!
+//! Users name a run as `latest`, so the many trial runs of a search must not move the link.
 
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};

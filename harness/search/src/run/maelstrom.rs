@@ -1,4 +1,8 @@
-//! Defaults for Maelstrom nodes under the tracer, and the keys that mirror Maelstrom's options.
+//! Defaults for Maelstrom nodes that run under ptrace, and the scenario keys that mirror
+//! Maelstrom's options, such as `topology`.
+//!
+//! These nodes need their own defaults: their elections take seconds, and under ptrace messages
+//! cost CPU time while idle time does not.
 
 use std::time::Duration;
 

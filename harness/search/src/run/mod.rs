@@ -1,4 +1,8 @@
 //! Executes one scenario: resolves its defaults, prepares the system, drives runs and judges them.
+//!
+//! The steps are in `defaults`, `prepared` (validation and build), `plan` and `setup` (the parts of
+//! one seed's run), `drive` and `execute`. Most other modules add methods to `Prepared` for one
+//! feature.
 
 mod admission;
 mod antithesis;

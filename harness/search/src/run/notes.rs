@@ -1,4 +1,6 @@
 //! The notes that precede a run: omitted faults and ignored settings.
+//!
+//! Without them, a user could take a valid verdict as evidence about faults that were not injected.
 
 use cluster::{nemesis, system};
 use protocol::launch::Disk;

@@ -1,8 +1,9 @@
-//! The pace that each seed draws: its start, its load, and the length of its faults.
+//! Varies the start, the load and the length of faults from seed to seed.
 //!
 //! The default faults suit election timeouts of some 100 ms, but many products suspect a peer only
-//! after 5 to 30 s. When a scenario is resolved, heuristics record which of its settings were left
-//! open. Each seed then draws those settings, and its run records the result.
+//! after 5 to 30 s. When a scenario is resolved, markers in its list of heuristics record which
+//! settings were left unset. Each seed then chooses those at random, and its run records the
+//! result.
 
 use std::time::Duration;
 

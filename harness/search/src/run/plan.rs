@@ -1,4 +1,8 @@
 //! Decides the policy of one run, from its scenario, its system and its backend.
+//!
+//! The result is the `Plan` that the engine's coordinator follows: the faults, the clients, the
+//! recovery and the treatment of exits. The policy is decided once, here, and the coordinator reads
+//! it as data.
 
 use cluster::manifest::Quorum;
 use cluster::nemesis::kinds::stall;

@@ -1,7 +1,9 @@
-//! The profile of a search's run: its number of nodes, pace, rate, length and choice of faults.
+//! Varies the runs of a search by seed: their number of nodes, timing of faults, rate, length and
+//! kinds of faults. These settings are a run's profile.
 //!
-//! A search marks the settings that the user left unset with the heuristics `drawn-*`. Each seed
-//! then draws those settings, and its run records the result.
+//! Different bugs need different settings, so one fixed choice would miss some. A search marks the
+//! settings that the user left unset with the heuristics `drawn-*`. Each seed then chooses those at
+//! random, and its run records the result.
 
 use std::time::Duration;
 

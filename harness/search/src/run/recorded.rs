@@ -1,4 +1,8 @@
 //! Makes new runs behave like a recorded run, which an earlier version may have made.
+//!
+//! A change to whitewater can change the run that a seed produces, which would break old replays.
+//! `Quirks` names each such difference, and a replay takes them from the recorded manifest. This
+//! module also checks that a pack, the copies of a run's programs and files, can run the scenario.
 
 use cluster::manifest::{Interface, Manifest, Quirks};
 use cluster::nemesis::kinds::stall;

@@ -1,4 +1,7 @@
 //! Tells whether two systems in containers are one build.
+//!
+//! `--base` compares a build with an older one. If both name the same image, the comparison could
+//! test that image against itself and miss a regression, so it is refused or gets a caveat.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

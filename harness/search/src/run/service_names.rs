@@ -1,4 +1,7 @@
 //! Replaces the names of services and roles in a scenario's script with the ids of their nodes.
+//!
+//! A user can then write a fault's target as the Compose file names it, while the rest of the
+//! harness sees node ids such as `n1`.
 
 use cluster::net::CLIENTS_HOST;
 use cluster::system::System;

@@ -1,4 +1,5 @@
-//! Assembles the parts of one run: the launcher, the workload and the manifest.
+//! Assembles the parts of one run for `drive`: the launcher that starts the nodes, the generators
+//! of the workload, and the manifest (`run.json`), from which the run is later judged and replayed.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,8 @@
-//! Decides which host traced programs see: this one, a recorded one, or that of a pack.
+//! Decides which host the programs under ptrace see: this one, that of a recorded run, or that of a
+//! pack (a run with copies of its files).
+//!
+//! Even a path or an environment variable can change a program's thread schedule. A replay
+//! therefore restores the recorded ones as far as it can.
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,7 @@
-//! The moment just before a finding's first symptom, where `debug` stops.
+//! Finds the time just before a finding's first symptom, and the node to inspect there.
+//!
+//! `debug` stops a replay at this `Moment` by default, and reports print the command that does so.
+//! Only lockstep runs have one, because other runs do not replay exactly.
 
 use cluster::host::shell::quoted;
 use judge::causes::causes;

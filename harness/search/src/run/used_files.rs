@@ -1,5 +1,8 @@
 //! Writes `files.json`: the files that a run's programs used, and those that the harness needs to
 //! start them again.
+//!
+//! A pack copies the listed files, so that the run replays on another machine. A replay that
+//! diverges compares the lists, to name the files that have changed.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,5 +1,8 @@
-//! Selects a scenario's workloads and their checkers, and validates them against the system's
-//! promises.
+//! Selects a scenario's workloads and their checkers, and validates them against the guarantees
+//! that the system file declares in `promises`.
+//!
+//! A workload is built in, custom, a set of test commands, or the command templates of `[api]`.
+//! `Workloads` hides the difference from the code that plans a run.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
-//! Updates the tables from the directories of runs and soaks.
+//! Brings the SQLite index of runs up to date with the directories of runs and soaks.
+//!
+//! The update is incremental, because a folder may hold many runs: unchanged directories are
+//! skipped, and a soak's log is read from the offset that the last update reached.
 
 use std::path::Path;
 use std::sync::atomic::Ordering;

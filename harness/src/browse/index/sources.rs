@@ -1,4 +1,8 @@
-//! The sources of the index: run directories and soak logs.
+//! Finds the run directories and soak logs below a folder, and turns them into rows of the SQLite
+//! index.
+//!
+//! A soak does not keep the directory of every run, so its rows come from its log. File sizes and
+//! mtimes tell whether a source must be read again.
 
 use std::fs::{self, Metadata};
 use std::io;

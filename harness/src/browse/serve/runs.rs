@@ -1,4 +1,5 @@
-//! The pages: the list of runs, the report of each, and the bug reports and code coverage of soaks.
+//! The pages of `whitewater serve`: the list of runs, the report of each, and the bug reports and
+//! code coverage of soaks.
 
 use std::fmt::Write as _;
 use std::path::Path;

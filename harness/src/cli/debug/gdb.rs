@@ -1,4 +1,7 @@
-//! gdb on the replays of a traced run.
+//! Attaches gdb to the replays of a run under ptrace, for `debug` and `logs --print`.
+//!
+//! What gdb shows is evidence only if the replay matches the recorded run, so the two are compared,
+//! and a divergence is reported.
 
 use std::sync::{Mutex, PoisonError};
 

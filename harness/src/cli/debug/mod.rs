@@ -1,4 +1,7 @@
-//! `whitewater debug`.
+//! `whitewater debug`: replays a lockstep run up to a chosen time, and inspects a node there with a
+//! shell, gdb or a core dump.
+//!
+//! This file has the flags and the output. The mechanisms are in `crate::debug`.
 
 pub(super) mod gdb;
 

@@ -1,4 +1,7 @@
-//! Runs one seed under gdb, from a stop point on.
+//! `whitewater exec --gdb`: runs one seed up to a stop point, and attaches gdb there.
+//!
+//! By default the seed has already run once, and the stop is at that run's exit, fatal signal or
+//! hang. The two runs are compared, to confirm that gdb saw the same execution.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};

@@ -1,4 +1,8 @@
-//! `whitewater exec`.
+//! `whitewater exec`: runs any command, such as a flaky test, deterministically under ptrace.
+//!
+//! Each seed gives another thread schedule, so a range of seeds searches for a failure, and the
+//! failing seed repeats it. This folder has the flags and the output; `crate::exec` runs the
+//! command.
 
 #![cfg_attr(not(target_arch = "x86_64"), allow(dead_code))]
 

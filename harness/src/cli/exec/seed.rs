@@ -1,4 +1,7 @@
-//! Runs one seed, and prints its output and its result.
+//! Runs one seed of `whitewater exec`, and prints its output and its result.
+//!
+//! The output can be buffered, because seeds run in parallel. If it has state lines, in which Raft
+//! nodes print their state, their invariants are checked too.
 
 use std::collections::VecDeque;
 use std::io::Write as _;

@@ -1,4 +1,4 @@
-//! Runs a range of seeds, and reports them in order.
+//! Runs a range of seeds of `whitewater exec`, possibly in parallel, and reports them in order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -1,4 +1,5 @@
-//! `whitewater logs`.
+//! `whitewater logs`: merges a run's node logs, faults and operations in time order, and filters
+//! them by node, time, kind or text.
 
 mod prints;
 

@@ -1,4 +1,7 @@
-//! `whitewater logs --print`.
+//! `whitewater logs --print`: adds print statements to a run after the fact, without a rebuild.
+//!
+//! The run is replayed deterministically under gdb, which evaluates expressions whenever a node
+//! reaches a given location. The values become lines of the merged log.
 
 use results::timeline::merged::{Entry, Filter, Kind};
 use search::frontend::usage;

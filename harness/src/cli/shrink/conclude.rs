@@ -1,4 +1,5 @@
-//! Prints the result of shrinking.
+//! Prints the result of `whitewater shrink`: the timeline of the smallest failing scenario, how
+//! often it fails, and the text that would accept it as a known failure.
 
 use std::collections::BTreeSet;
 

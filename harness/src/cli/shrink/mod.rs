@@ -1,4 +1,7 @@
-//! `whitewater shrink`.
+//! `whitewater shrink`: minimises a failing run or scenario, and writes a scenario file that still
+//! has the same failure.
+//!
+//! This folder has the flags and the output. The algorithm is in `search::shrink`.
 
 mod conclude;
 mod display;

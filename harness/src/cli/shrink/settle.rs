@@ -1,4 +1,8 @@
-//! `whitewater shrink --base`: decides whether a change introduced the target's failure.
+//! `whitewater shrink --base`: decides whether a code change introduced a failure.
+//!
+//! The scenario runs on the current build and on an older one, the base. A finding that the base
+//! lacks (a suspicion) may be due to chance, so it is shrunk, and its rate is measured on both
+//! builds.
 
 use std::path::Path;
 use std::sync::Arc;

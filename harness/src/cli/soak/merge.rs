@@ -1,4 +1,5 @@
-//! `whitewater soak merge`.
+//! `whitewater soak merge`: combines the shards of a soak, which run independently, into one set of
+//! reports and one exit code.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,5 @@
-//! The requests that probe each rule, with their acceptable replies.
+//! The requests that test the rules of the node contract, with their acceptable replies. `probes`
+//! sends them to a cluster without faults.
 
 use serde_json::{Value as Json, json};
 use workloads::Keys;

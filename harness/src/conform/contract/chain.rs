@@ -1,4 +1,5 @@
-//! Checks that followers compute chain hashes themselves.
+//! Checks that followers compute chain hashes themselves. The chain hash in a node's trace covers
+//! its log up to an entry, so a hash that is copied from the leader would hide diverged logs.
 //!
 //! A copied hash equals a computed one as long as the logs agree. So one written value is altered
 //! in peer messages: from that entry on, the hashes of leader and follower must differ.

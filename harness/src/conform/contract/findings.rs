@@ -1,4 +1,8 @@
-//! The findings of the experiments, merged into one row per rule.
+//! Collects what each experiment observed about the rules of the node contract, and merges that
+//! into one row per rule.
+//!
+//! Several experiments and modes may exercise a rule. A failure in any of them outweighs the
+//! passes.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

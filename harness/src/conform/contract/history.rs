@@ -1,4 +1,8 @@
-//! Checks the history of a [`super::ledger::Ledger`].
+//! Checks the history of the conformance workload, [`super::ledger::Ledger`].
+//!
+//! A linearizability checker would say that the history is wrong. These checks say which rule of
+//! the node contract was broken, such as a failed write that took effect or a lost acknowledged
+//! one.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! A workload whose anomalies each point to one rule.
+//! A workload whose anomalies each point to one rule of the node contract. It is unrelated to the
+//! model `ledger`, which checks bank transfers.
 //!
 //! Every node has its own writers and readers, and no refusal is retried. A key is written once,
 //! and updated at most once, to a greater value. At the end all keys are read.

@@ -1,5 +1,8 @@
-//! Checks the node contract. Independent experiments run in each mode, and their findings are
-//! merged by rule.
+//! Checks the node contract: the rules in node/protocol/PROTOCOL.md that a node or a client program
+//! must follow for whitewater to test it.
+//!
+//! A mistake there could look like a consensus bug, or hide one. Independent experiments run in
+//! each mode, and their findings are merged by rule.
 
 mod cases;
 mod chain;

@@ -1,4 +1,7 @@
-//! The records of a finished run, as the experiments read them.
+//! The manifest and the checks of a finished run, as the conformance experiments read them.
+//!
+//! A failure of the harness or the machine, such as a full disk, becomes an error here, so that it
+//! is not reported as a broken rule.
 
 use anyhow::{Result, bail};
 use cluster::manifest::Manifest;

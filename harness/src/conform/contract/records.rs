@@ -1,4 +1,7 @@
-//! Attributes the breaches, exits and checks of a run to rules.
+//! Maps what an ordinary run records to the rules of the node contract: the protocol errors of
+//! nodes (breaches), their unexpected exits, and the results of checks.
+//!
+//! The user then sees a numbered rule with its usual fix, in place of a failed run.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! The numbered rules of PROTOCOL.md.
+//! The numbered rules of the node contract (node/protocol/PROTOCOL.md), each with the title and the
+//! usual fix that `whitewater conform` prints.
 
 macro_rules! rules {
     ($($name:ident $id:literal $title:literal $fix:literal;)*) => {

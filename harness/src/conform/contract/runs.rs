@@ -1,4 +1,7 @@
-//! Executes the runs of the experiments, and defines the two experiments that inject faults.
+//! Executes the runs of the conformance experiments, and defines the two that inject faults.
+//!
+//! Scripted faults provoke wrong error codes and lost state. Random faults, for nodes of the
+//! lockstep protocol, reach more trace events and crash points.
 
 use std::time::Duration;
 

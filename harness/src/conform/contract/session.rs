@@ -1,6 +1,8 @@
-//! A direct connection to one node process, for input that no driver sends.
+//! A direct connection to one node process, for input that an ordinary run does not send, such as
+//! an invalid configuration or a request that is split across writes.
 //!
-//! The node is configured by a run's [`Launcher`] and supervised by a [`Guardian`], like any other.
+//! As in a run, the node is configured by a [`Launcher`], and started by a [`Guardian`]: the
+//! process that kills its descendants when the harness exits.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};

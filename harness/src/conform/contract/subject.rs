@@ -1,4 +1,8 @@
-//! A system in one mode, and the rules that apply to it.
+//! The subject of the conformance experiments: a system in one mode, with a fault-free scenario for
+//! them to start from.
+//!
+//! Many rules of the node contract concern optional features. This module decides from the system's
+//! declarations which rules apply.
 
 use std::time::Duration;
 

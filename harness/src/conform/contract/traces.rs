@@ -1,4 +1,8 @@
-//! Checks the trace files of a run, and attributes the judge's findings about them to rules.
+//! Checks the trace files of a run, in which nodes record their votes, appends and commits, against
+//! the rules of the node contract.
+//!
+//! Invariants are checked on these files, so a wrong trace could look like a consensus bug. The
+//! judge's findings about them are therefore attributed to rules too.
 
 use std::collections::{BTreeMap, BTreeSet};
 

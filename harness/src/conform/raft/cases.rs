@@ -1,4 +1,5 @@
-//! The named scenarios: what each needs, and the rule that it tests.
+//! The table of the scenarios of `conform --raft`, such as figure 8 of the Raft paper: the features
+//! that each needs from the system, and the rule of Raft that it tests.
 
 use super::record::Record;
 use super::script::Script;

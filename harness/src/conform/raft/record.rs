@@ -1,4 +1,6 @@
 //! A run's records, and the logs, votes and elections reconstructed from its traces.
+//!
+//! `situations` queries them to decide whether a run of `conform --raft` reached the intended case.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;

@@ -1,6 +1,8 @@
-//! Builds the faults and operations of a scenario as a sequence of stages.
+//! Builds the faults and operations of a `conform --raft` scenario as a sequence of stages.
 //!
-//! Durations are in maximum election timeouts. Nodes are numbered from 1.
+//! A stage connects some nodes and pauses the others, for a time or until a trace event. That lets
+//! `steering` choose who wins an election and who gets an entry, from outside the nodes. Durations
+//! are in maximum election timeouts. Nodes are numbered from 1.
 
 use std::time::Duration;
 

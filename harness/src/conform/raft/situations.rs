@@ -1,5 +1,8 @@
-//! Decides from a run's records whether it reached a situation, without assuming that its script
-//! had the intended effect.
+//! Decides from a run's records whether it reached the situation of its `conform --raft` case, such
+//! as figure 8 of the Raft paper.
+//!
+//! A script may miss its intended effect, and a run that missed the situation must not count as a
+//! pass. Some cases also check an expectation that the ordinary checks do not cover.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};

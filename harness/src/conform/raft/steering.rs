@@ -1,4 +1,8 @@
-//! The script of each case. Its flag selects the second variation instead of the first.
+//! The scripts of `conform --raft`: for each case, the partitions, crashes and operations that
+//! steer five nodes into its situation.
+//!
+//! Implementations differ, for example in PreVote, so most scripts have two variations. The flag
+//! selects the second.
 
 use serde_json::{Value as Json, json};
 

@@ -1,4 +1,7 @@
-//! Finds the SDK's assertions in Python source. Like Antithesis, it needs a literal message.
+//! Finds the assertions of the Antithesis SDK in Python source.
+//!
+//! The Python SDK does not declare its assertions, so one that is not reached would otherwise be
+//! unknown. As in Antithesis, an assertion's message must be a literal.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,8 @@
-//! Builds a [`Listing`], and decides which files are installed software and which may be secrets.
+//! Builds a [`Listing`] of the host's files that a run used, and decides which of them are
+//! installed software and which may be secrets.
+//!
+//! A pack copies the listed files so that the run replays on another machine. Packs are shared, so
+//! this classification decides which files they may contain.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File, Metadata};

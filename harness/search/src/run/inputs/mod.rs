@@ -1,4 +1,7 @@
 //! The inputs of a run: copies of small text files, and digests of programs.
+//!
+//! The copies, such as the system file and its scripts, are stored in the run directory, so that a
+//! replay does not need the originals. The digests tell it whether a program has changed.
 
 pub mod listing;
 mod references;

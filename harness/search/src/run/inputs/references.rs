@@ -1,4 +1,7 @@
 //! Finds the files that a system file, a workload file or a script refers to.
+//!
+//! They are copied into the run directory along with that file, for replays. The search is textual,
+//! so it yields candidates, and the caller skips those that do not exist.
 
 use std::path::{Component, Path, PathBuf};
 

@@ -1,4 +1,8 @@
-//! The files in the directories that a system names.
+//! Hashes the files in the directories that a system file names.
+//!
+//! A rebuild may change a library or a module there, and leave the executable as it was. These
+//! digests are therefore part of the system's version. Files that runs write, such as logs, are
+//! skipped.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::Read as _;
