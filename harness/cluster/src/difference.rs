@@ -1,4 +1,7 @@
-//! The structural difference of two states: paths, each with two values.
+//! The structural difference of two JSON states: a list of paths, each with its two values.
+//!
+//! When replicas diverge, a finding can thus name the field that differs instead of quoting both
+//! states.
 
 use std::collections::{BTreeMap, BTreeSet};
 

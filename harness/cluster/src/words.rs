@@ -1,4 +1,4 @@
-//! Paths, counts and long values in messages.
+//! Formats paths, counts and long values for messages to the user.
 
 pub mod markdown;
 mod numbers;

@@ -1,5 +1,8 @@
 //! The environment that Antithesis gives to programs: the SDKs' library and output files, and the
 //! command that stops faults.
+//!
+//! Programs that were written for the Antithesis testing platform expect these, so the harness
+//! provides them in order to run such programs unchanged.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,7 @@
 //! The part of the harness's environment that the programs of a run inherit.
+//!
+//! Their output may be saved in a run directory, and may show their variables. With
+//! `WHITEWATER_PASS_ENV`, a user restricts them to a few basic variables and the listed ones.
 
 use std::process::Command;
 

@@ -1,4 +1,7 @@
 //! Creates a node's network namespace and its proxy namespace, joined by a veth pair.
+//!
+//! The proxy namespace holds the addresses of the node's peers, so traffic to a peer arrives at the
+//! harness's proxies, which apply network faults. `net/netns` describes the whole arrangement.
 
 use std::fs::File;
 use std::net::Ipv4Addr;

@@ -1,4 +1,8 @@
-//! The kinds of breaches of the node contract.
+//! The ways in which a node can violate the node contract, the protocol between nodes and the
+//! harness (`node/protocol/PROTOCOL.md`).
+//!
+//! A run records the kind of a breach, so that `whitewater conform` can tell which of its rules
+//! failed.
 
 use protocol::lockstep::Breach;
 use serde::{Deserialize, Serialize};

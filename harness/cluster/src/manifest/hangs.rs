@@ -1,4 +1,8 @@
 //! The requests that nodes left unanswered, and the stacks that may say why.
+//!
+//! A *silence* is a series of requests to one node that timed out although no fault explains that.
+//! The coordinator records silences in `run.json`, and the judge's liveness check uses them to
+//! report hung nodes.
 
 use protocol::NodeId;
 use serde::{Deserialize, Serialize};

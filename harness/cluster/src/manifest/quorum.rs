@@ -1,4 +1,7 @@
 //! The nodes that a system needs to make progress.
+//!
+//! An outage is no bug while too many of them are down. The coordinator and the judge both decide
+//! that with `Quorum::is_lost`.
 
 use protocol::NodeId;
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,6 @@
 //! `starts.jsonl`: the command line, variables and files with which each node was started.
+//!
+//! Bug reports are written from it, so that they can show how to start the same cluster by hand.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;

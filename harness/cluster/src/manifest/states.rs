@@ -1,4 +1,8 @@
-//! The results of the workload `api`, and of the actions that a system file describes.
+//! The results of comparing the replicas' states in the workload `api`, and of the operator actions
+//! that a system file describes. The coordinator records them for the judge.
+//!
+//! After each burst of commands, that workload writes a new number as a barrier, the *fence*. Nodes
+//! that return the same fence should have applied the same commands, so their states must be equal.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,8 @@
-//! Fault actions, and their encoding as parameters in records and scenarios.
+//! The actions that faults perform, such as killing nodes or blocking links, and their encoding as
+//! parameters in records and scenarios.
+//!
+//! An action is plain data, which the coordinator executes. It can be decoded from a fault's
+//! targets and parameters, so a replay or a script can repeat a fault that was chosen at random.
 
 use protocol::NodeId;
 use results::Span;

@@ -1,5 +1,10 @@
-//! The vocabulary of episodes: the recoveries that are subjects, the faults that are rivals, and
-//! the names of points.
+//! The building blocks of episodes, which are short experiments that force one race on a healthy
+//! cluster (docs/reference/search.md#episodes).
+//!
+//! An episode starts an operation or a recovery, such as an election (the *subject*). It holds the
+//! executing thread at a chosen *point*, and meanwhile runs other operations or a fault (the
+//! *rivals*). This file lists the possible recoveries and rival faults, and names the points that
+//! are not code locations.
 
 mod log;
 mod timing;

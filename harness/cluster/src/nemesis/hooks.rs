@@ -1,4 +1,7 @@
 //! The steps of planning that a fault kind can customise.
+//!
+//! `planning.rs` takes each kind through the same steps. A kind uses a hook to exclude some
+//! targets, to fit its plan to the system's limits, or to reject the plan.
 
 use std::num::NonZeroUsize;
 

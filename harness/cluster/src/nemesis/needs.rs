@@ -1,6 +1,9 @@
-//! What a bug needs, and whether the steps before a finding supply that.
+//! The faults and operations that a bug requires (its *needs*), and whether they preceded a
+//! finding.
 //!
-//! A shrunk scenario has one fault where others would do as well, so needs name classes of faults.
+//! Different bugs can have the same symptom, so a known failure can list its needs, and triage
+//! compares them with the steps of a run. A shrunk scenario has one fault where others would do as
+//! well, so needs name classes of faults, such as `any restart`.
 
 use results::fault_group::Group;
 

@@ -1,4 +1,8 @@
-//! Resolves a due fault into a plan: scripted choices are kept, and the others are drawn.
+//! Turns a fault that is due into a plan: its targets, parameters and action.
+//!
+//! A scenario may script any part of a fault. Those choices are kept, and the others are made at
+//! random. If the fault is impossible in the cluster's current state, the result is the reason to
+//! skip it.
 
 use protocol::NodeId;
 use results::fault_group::Group;

@@ -1,4 +1,7 @@
 //! Which backend supports which fault, derived from the capability table.
+//!
+//! A backend is a way to execute a run, such as real time with TCP proxies, or virtual time under
+//! ptrace. The support table in docs/reference/faults.md is generated from these rules.
 
 use results::fault_group::Group;
 

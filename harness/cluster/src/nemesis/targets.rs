@@ -1,4 +1,7 @@
 //! Choosing the nodes that a fault hits.
+//!
+//! The choice is random, but prefers the node that triggered the fault, or else often the leader,
+//! because faults on the leader expose more bugs.
 
 use protocol::NodeId;
 use workloads::random::Draw;

@@ -1,4 +1,7 @@
 //! Makes the kernel drop the packets of a TCP socket, and counts the drops.
+//!
+//! The proxies use this on their own sockets, so that a node's TCP gets no ACKs, as in a real
+//! partition. See `firewall.rs` and `half_open.rs`.
 
 use std::io;
 use std::os::fd::{AsRawFd as _, BorrowedFd};

@@ -1,4 +1,8 @@
 //! Reads a node's data directory before the node starts.
+//!
+//! A decoder, the program that derives trace events from a product's traffic and file writes, also
+//! needs the contents with which the node starts. Files may be sparse, so chunks of zeros are
+//! skipped.
 
 use std::fs::File;
 use std::io;

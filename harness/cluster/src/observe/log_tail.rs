@@ -1,4 +1,5 @@
-//! Reads a growing log line by line.
+//! Reads a node's growing log line by line, like `tail -f`. An unterminated line is held back until
+//! its end arrives.
 
 use std::fs::File;
 use std::io;

@@ -1,4 +1,9 @@
-//! Runs a system's log patterns, and its decoder or state lines, over one ordered input.
+//! Derives the trace events of a run, such as votes and commits, from one ordered stream of the
+//! nodes' output.
+//!
+//! The system file selects the methods: regular expressions for log lines, the standard lines of a
+//! Raft library, an external decoder program, or *state lines*, in which a node logs its Raft state
+//! as JSON. The events are saved for the invariant checks, and can trigger faults.
 
 mod library_lines;
 mod recovery;

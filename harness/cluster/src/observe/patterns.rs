@@ -1,4 +1,5 @@
-//! Matches log lines against patterns.
+//! Turns log lines into trace events, by the regular expressions of a system file's
+//! `[[observer.log]]`. Named capture groups become the fields of the event.
 
 use std::cell::OnceCell;
 

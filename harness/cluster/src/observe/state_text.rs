@@ -1,4 +1,8 @@
-//! Finds the states in a log line, for runs and for `check`.
+//! Extracts the JSON of state lines from a log line, for runs and for `whitewater check`.
+//!
+//! In a state line, a node logs its Raft state after the marker `whitewater_state`. The node's
+//! logger may add a prefix and colours, and concurrent threads may join several states into one
+//! line.
 
 use std::borrow::Cow;
 use std::sync::LazyLock;

@@ -1,4 +1,8 @@
 //! Numbers observed events and appends them to the nodes' trace files.
+//!
+//! The files have the format of the traces that nodes can write themselves, so the same invariant
+//! checks apply to unmodified products. There is one for each Raft group, node and incarnation (one
+//! start of the node).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;

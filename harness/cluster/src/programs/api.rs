@@ -1,5 +1,9 @@
-//! The generator of the workload `api`. The coordinator's rounds draw its commands; left to itself,
-//! it writes fences.
+//! The generator of the workload `api`, which sends random commands from the templates of a system
+//! file's `[api]`.
+//!
+//! After each burst of commands, the workload writes a new number as a barrier, the *fence*. Nodes
+//! that return the same fence must have the same state. The coordinator asks for commands with
+//! `draw`, and `next` gives the next fence write.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};

@@ -1,4 +1,7 @@
 //! Runs a user's checker program on a history.
+//!
+//! This is how a custom workload is judged when no built-in model fits it. The program reads the
+//! history on stdin, and prints a verdict as JSON. If it fails, the verdict is `unknown`.
 
 use std::fs::File;
 use std::process::Stdio;

@@ -1,4 +1,7 @@
 //! Generates client operations by querying a user's program.
+//!
+//! A custom workload can thus be written in any language. The program answers queries in JSON
+//! lines, as docs/reference/workloads.md specifies.
 
 use std::cell::RefCell;
 use std::collections::{BTreeSet, HashMap};

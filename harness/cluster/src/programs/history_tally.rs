@@ -1,4 +1,7 @@
 //! Counts the outcomes in the history that test commands are writing.
+//!
+//! Test commands are the user's own programs, and their exit codes need not show whether the nodes
+//! accepted any write. If they record a history, these counts tell the judge.
 
 use std::collections::BTreeMap;
 use std::path::Path;

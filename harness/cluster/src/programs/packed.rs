@@ -1,4 +1,9 @@
-//! Lets an untraced helper, such as a decoder, run from a pack.
+//! Lets a decoder run from a pack, which holds copies of a run's files for a replay on another
+//! machine.
+//!
+//! A decoder derives trace events from a product's output. It does not run under ptrace, so the
+//! files that it uses are not recorded with those of the nodes. They are found by starting it once
+//! under ptrace with empty input, and a replay runs it in a chroot of the copies.
 
 use std::collections::BTreeMap;
 use std::os::unix::process::CommandExt as _;

@@ -1,4 +1,7 @@
 //! Reads the files in which a run's secrets may be.
+//!
+//! These are the run's input files, such as its system file, and the files that a Compose project
+//! mounts. The passwords and tokens that `scan.rs` finds in them are masked in reports.
 
 use std::collections::VecDeque;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,8 @@
-//! Finds secrets in a finished page, where they may be escaped, quoted or truncated.
+//! Replaces known secrets in a finished report or other output.
+//!
+//! A search for the plain value would miss many: by then it may be escaped for JSON, HTML or a
+//! shell, encoded, or truncated. A value that is short or common is masked only after its name,
+//! because it also occurs in ordinary text.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -1,4 +1,7 @@
 //! Decides which names suggest a secret, and which values can be one.
+//!
+//! These are heuristics. Reports must hide a password, but stay readable: `primary_key` names no
+//! secret, and neither `true` nor a path is one.
 
 use super::mask::BYTES_MIN;
 

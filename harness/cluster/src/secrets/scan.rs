@@ -1,4 +1,7 @@
 //! Recognises secrets in variables, command lines, URLs and configuration files, by their names.
+//!
+//! Users need not declare their secrets: the value of `DB_PASSWORD=…` or of `redis-cli -a …` is
+//! collected here, and `mask.rs` then hides it in reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -1,4 +1,7 @@
 //! Replaces the static IPv4 addresses of a Compose project with those of a run.
+//!
+//! A run's nodes are in 10.77.0.0/24, whatever networks the project declares. A text that names a
+//! declared address must therefore be rewritten, and one that cannot be is an error.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;

@@ -1,4 +1,5 @@
-//! Remedies for the usual mistakes in a first system file.
+//! Adds a remedy to the error messages for the usual mistakes in a user's first system file, such
+//! as a top-level key below a TOML table.
 
 use std::path::Path;
 

@@ -1,4 +1,7 @@
 //! The backends that execute a run, and their capability table.
+//!
+//! A backend combines real or virtual time with a way to connect the nodes. They differ in the
+//! faults that they can inject, and other code looks that up in this table.
 
 use results::scenario::Mode;
 

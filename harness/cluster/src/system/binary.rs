@@ -1,4 +1,8 @@
 //! Applies `--binary` and `--env` to a system file.
+//!
+//! With `--binary`, users test their own build of a product with an existing system file. The
+//! product must then be found in the nodes' command, which may start with a shell or an
+//! interpreter.
 
 use std::path::Path;
 

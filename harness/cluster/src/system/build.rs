@@ -1,4 +1,8 @@
 //! Brings a system's program up to date before a run.
+//!
+//! It runs the `build` commands of the system file, for the nodes, the client program and the
+//! decoder. Cached outputs are shared between processes, so a lock keeps one from rebuilding a
+//! program that another is running.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};

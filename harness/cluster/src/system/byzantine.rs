@@ -1,4 +1,7 @@
 //! The Byzantine nodes of a run, their twins, and which systems can have twins.
+//!
+//! A twin is a second, unmodified process with the identity of a Byzantine node. Together the two
+//! can equivocate, so no malicious code is needed (see `nemesis/kinds/twins.rs`).
 
 use std::collections::BTreeMap;
 

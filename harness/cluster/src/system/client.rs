@@ -1,4 +1,8 @@
-//! The table `[client]` of a system file.
+//! The table `[client]` of a system file: how the harness's requests reach a product that has its
+//! own protocol.
+//!
+//! The alternatives are a client program, command lines, HTTP requests, and the command-line tool
+//! of an SQL database.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Roles that run in an image: merges the image's configuration with the system file.
+//! Nodes that run in a container image: merges the image's configuration, such as its entrypoint,
+//! user and environment, with the node's role in the system file.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,7 @@
 //! Runs a system's `describe` command.
+//!
+//! The command prints the system's capabilities as JSON: its transports, optional features, options
+//! and deliberate bugs. A system file then need not repeat what the program itself knows.
 
 use std::process::Stdio;
 use std::time::Duration;

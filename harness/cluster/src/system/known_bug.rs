@@ -1,4 +1,8 @@
-//! `[[known_bug]]`: open bugs, which verdicts name, and which a soak counts and accepts.
+//! `[[known_bug]]`: the open bugs that a system file lists, each with the signature of its
+//! failures.
+//!
+//! A verdict names the bug that its failure matches. A soak (a long series of runs) counts and
+//! accepts such failures, so that new ones stand out.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,5 @@
-//! Maelstrom nodes, and the command line that `--node` takes.
+//! Nodes that were written for Jepsen's Maelstrom, which exchange JSON messages over stdin and
+//! stdout, and the command line with which `--node` starts one.
 
 use std::path::{Path, PathBuf};
 use std::str::FromStr;

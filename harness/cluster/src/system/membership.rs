@@ -1,4 +1,8 @@
 //! The tables `[membership]` and `[restart.NAME]` of a system file.
+//!
+//! Products differ in what a removed member does: it may exit, and may need other arguments or an
+//! empty data directory to join again. These tables describe that, so that such an exit is not
+//! reported as a crash.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;

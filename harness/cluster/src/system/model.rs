@@ -1,4 +1,8 @@
 //! The table `[model]`, and the validation of its free-text keys: `family` and `tolerates`.
+//!
+//! The table is the system's fault model, such as whether its state survives `kill -9`. It decides
+//! which faults are injected, because a failure under a fault that the system does not claim to
+//! tolerate is no bug.
 
 use checker::families::{self, Failures, Family, Progress};
 use results::Span;

@@ -1,4 +1,7 @@
 //! The table `[observer]` of a system file.
+//!
+//! An unmodified product writes no trace of its votes and commits, which the invariant checks and
+//! fault triggers need. This table says how to derive one from its output, and `observe` does so.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,7 +1,8 @@
-//! Links the copies of a run's files in the cache to the names that the run knew them by.
+//! Maps the cached copies of a saved run's files, such as its system file, to their original names.
 //!
-//! A shrunk scenario has the original names, so that it tests the current build in the user's
-//! repository. Where those are missing, the machine that shrank it still runs it with the copies.
+//! A replay may use such copies. A shrunk scenario has the original names, so that it tests the
+//! current build in the user's repository. Where those are missing, the machine that shrank it
+//! still runs it with the copies.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,8 @@
-//! Placeholders in the commands of system files.
+//! Expands the placeholders in the commands of system files, such as `{id}`, `{data_dir}` and
+//! `{options.NAME}`.
+//!
+//! One command thus serves each node of each run, although their addresses and directories differ.
+//! `Places` holds the values.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! The fixed paths and environment that the traced programs of a built-in system see.
+//! The fixed paths and environment that the programs of a built-in system see under ptrace, so that
+//! a seed's run does not depend on where they are installed.
 //!
 //! A program copies its arguments and environment to its heap. Their length thus moves its
 //! allocations and garbage collections, and with them the schedule that a seed gives.

@@ -1,4 +1,7 @@
 //! The consistency, durability and availability guarantees that a system claims.
+//!
+//! They are the table `[promises]` of a system file. A run is judged against them: a stale read,
+//! for example, is no bug of a system that promises only eventual consistency.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,4 +1,7 @@
 //! Translates between the paths of this host and those that the programs of a replay see.
+//!
+//! A deterministic replay must show its programs the recorded paths. The files may be elsewhere on
+//! this host, for example in a *pack*, which holds copies of the files that a run used.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,4 +1,8 @@
-//! Installed programs: the keys `requires` and `path`.
+//! Finds the installed programs that a system needs: the keys `requires` and `path` of a system
+//! file.
+//!
+//! `path` lists directories to search before `PATH`. `requires` says how to install each program,
+//! so that a missing one gives an error with that advice.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

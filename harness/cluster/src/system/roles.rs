@@ -1,4 +1,8 @@
 //! What each node runs: the keys `init`, `[processes.NAME]` and `[roles.NAME]`.
+//!
+//! A node may run setup commands first, and further processes beside its main one. A role overrides
+//! the system file's top-level keys for a group of nodes, so that a cluster can mix different
+//! servers.
 
 use std::collections::BTreeMap;
 

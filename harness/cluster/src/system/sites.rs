@@ -1,4 +1,8 @@
-//! The table `[sites]`: the code in which threads can be stalled, and whose coverage is measured.
+//! The table `[sites]` of a system file: the code in which threads can be stalled, and whose
+//! coverage is measured.
+//!
+//! A *site* is a code location in a binary. The default scope is the product's own code, and this
+//! table widens or narrows it by prefixes of packages, functions or source paths.
 
 use serde::{Deserialize, Serialize};
 

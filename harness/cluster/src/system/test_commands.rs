@@ -1,5 +1,9 @@
 //! Ordinary programs as the workload: the table `[commands]`, and directories of Antithesis test
 //! commands.
+//!
+//! Users can thus run their existing tests under faults. A command's `Kind` says whether it runs
+//! before, during or after the faults; in an Antithesis directory, the prefix of its file name
+//! gives the kind.
 
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -1,4 +1,7 @@
-//! A pack in the cache. A system whose file lies in one takes its builds, programs and images from it.
+//! A pack that has been extracted into the cache.
+//!
+//! A pack holds a run and copies of the files that it used, so that it replays on another machine.
+//! A system whose file lies in one takes its builds, programs and images from it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

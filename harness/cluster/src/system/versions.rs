@@ -1,4 +1,5 @@
-//! The release of a system, and the settings that depend on it.
+//! Selects the release of a system (`--system NAME@VERSION`), compares releases, and applies the
+//! settings that depend on the release, such as `env_since`.
 
 use super::{System, SystemError};
 

@@ -1,4 +1,7 @@
 //! Puts untrusted text into Markdown.
+//!
+//! Bug reports and summaries quote the output of the system under test. Its backticks, HTML or
+//! control characters must not break the page around it.
 
 /// A code span for one line. CommonMark has no escapes there: the delimiter must be longer than
 /// every run of backticks inside.

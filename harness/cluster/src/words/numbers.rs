@@ -1,4 +1,7 @@
-//! Removes what varies between two occurrences of a message.
+//! Removes what varies between two occurrences of a message, such as numbers, ids and directories.
+//!
+//! The result is used in a failure's signature, so that the same failure in different runs is
+//! grouped under one name.
 
 use std::sync::LazyLock;
 

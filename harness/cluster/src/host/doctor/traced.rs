@@ -1,4 +1,5 @@
-//! Probes the tracer.
+//! Probes whether this host can run a program under the tracer, the ptrace supervisor that makes
+//! unmodified binaries deterministic.
 
 use std::fs::File;
 use std::net::Ipv4Addr;

@@ -1,4 +1,6 @@
-//! The guardian's own signals.
+//! The signal mask and dispositions of the guardian, the process that starts and kills the nodes.
+//!
+//! It must survive a Ctrl-C that is meant for the harness, so that it can still clean up.
 
 use nix::sys::signal::{SaFlags, SigAction, SigHandler, SigSet, Signal, sigaction};
 

@@ -1,4 +1,8 @@
-//! The record of a run's episodes, which the search and the shrinker read.
+//! `episodes.json`: which episodes (forced races) a run could perform, and what each one did.
+//!
+//! An episode may not go as planned: for example, no thread may reach the location at which it was
+//! to be held. The search reads this record to learn which combinations were really tried, and the
+//! shrinker reads it too.
 
 use std::collections::BTreeSet;
 

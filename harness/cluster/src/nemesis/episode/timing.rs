@@ -1,4 +1,8 @@
-//! How long the parts of an episode last.
+//! How long the parts of an episode (a forced race) last: the stall of the held thread, and the
+//! delay and duration of the fault that races with it.
+//!
+//! The long durations derive from the system's own timeouts, so that a partition, for example,
+//! lasts long enough for the other nodes to elect a leader.
 
 use std::time::Duration;
 

@@ -1,9 +1,10 @@
-//! `stall`: holds the thread that reaches a site, while the rest of its node runs.
+//! `stall`: holds the thread that reaches a chosen code location (a *site*), while the rest of its
+//! node runs.
 //!
-//! A stall exposes a race only if the other side of the race happens meanwhile. A drawn stall
+//! A stall exposes a race only if the other side of the race happens meanwhile. A random stall
 //! therefore comes with *rivals*: bursts of requests to its node, and other faults.
 //!
-//! Drawn stalls have a schedule of their own, because most of them wait long for their site.
+//! Random stalls have a schedule of their own, because most of them wait long for their site.
 
 use std::time::Duration;
 

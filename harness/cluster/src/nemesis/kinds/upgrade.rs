@@ -1,4 +1,4 @@
-//! `upgrade`: a rolling restart into another version. These faults are scripted, never drawn.
+//! `upgrade`: a rolling restart into another version. These faults are scripted, never random.
 
 use protocol::NodeId;
 use results::fault_group::Group;

@@ -1,4 +1,8 @@
 //! The progress requirements of a run with `availability`, and its schedule of long faults.
+//!
+//! Such a run checks that a connected majority keeps serving clients during a fault, and not just
+//! after the heal. A fault must therefore outlast the longest permitted outage, so faults come
+//! alone or in pairs, with pauses for recovery.
 
 use std::time::Duration;
 

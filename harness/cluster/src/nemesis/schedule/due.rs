@@ -1,4 +1,5 @@
-//! The entries of a fault schedule, and its pace.
+//! The data types of a fault schedule: a scheduled fault (`Due`), the cluster event that it may
+//! wait for, and the mean interval and duration of faults (`Pace`).
 
 use std::time::Duration;
 

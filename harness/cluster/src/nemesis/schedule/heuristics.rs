@@ -1,5 +1,6 @@
-//! The heuristics of fault schedules, clients and the guided search. Each can be switched off, so
-//! that `score` can measure it.
+//! The heuristics of fault schedules, clients and the guided search, such as a bias towards faults
+//! on the leader. Each can be switched off, so that `whitewater score` can measure its effect on
+//! finding bugs.
 
 use results::spelling;
 

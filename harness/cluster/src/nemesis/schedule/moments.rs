@@ -1,8 +1,9 @@
-//! Fault triggers: trace events, messages and sites. A *moment* is a named trigger.
+//! Fault triggers: a fault can wait for a trace event, a message, or a thread that reaches a code
+//! location (a *site*). A *moment* is a predefined trigger with a name, such as `leader-elected`.
 //!
-//! Drawn schedules choose from the moments of their protocol family. Scripts name a moment
-//! (`when = { moment = "…" }`) or give a trigger in full. A [`Condition`] matches a trigger against
-//! events.
+//! A fault at a random time rarely hits a short step of a protocol, so random schedules choose from
+//! the moments of their protocol family. Scripts name a moment (`when = { moment = "…" }`) or give
+//! a trigger in full. A [`Condition`] matches a trigger against events.
 
 use std::time::Duration;
 

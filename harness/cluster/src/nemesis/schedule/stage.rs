@@ -1,5 +1,9 @@
 //! The parameters `stage` and `ask`, with which a script sequences its faults
 //! (docs/reference/scenarios.md).
+//!
+//! Stages lead a cluster through an exact sequence of network conditions. An ordinary link fault is
+//! extended until it has affected a message, whereas a stage ends on time, or earlier at a trigger.
+//! `ask` names the node to which a membership fault sends its requests.
 
 use protocol::NodeId;
 use results::script::{EventTrigger, ScriptedFault};

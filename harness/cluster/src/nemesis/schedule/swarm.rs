@@ -1,5 +1,5 @@
 //! Swarm testing (Groce et al., ISSTA 2012): restricts a short run to a few fault groups and
-//! moments.
+//! predefined triggers (*moments*).
 //!
 //! A bug that needs two particular faults to overlap is rarely hit when all kinds are drawn. A run
 //! that is too short to inject every kind therefore uses a subset that its seed selects. Over many

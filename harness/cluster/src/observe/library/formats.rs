@@ -1,4 +1,4 @@
-//! Parses a library's message within any logger's line.
+//! Parses the log messages of Raft libraries, within the line of whichever logger the product uses.
 //!
 //! The formats are those of `raft.go` and `node.go` in etcd 3.1 to 3.7, of `raft.rs` in raft-rs 0.6
 //! and 0.7, and of `raft.go` and `api.go` in hashicorp/raft 1.0 to 1.8.

@@ -1,5 +1,8 @@
-//! Decides whether the lines of a group show that their writers are in one cluster. Nodes of
-//! different clusters have unrelated terms, and must not accuse each other.
+//! Decides whether the nodes whose log lines are attributed to one Raft group are really in one
+//! cluster.
+//!
+//! Different clusters have unrelated terms, so two leaders in one term would be no violation. The
+//! reason to suspect several clusters is called a *doubt*.
 
 use std::collections::{BTreeMap, BTreeSet};
 

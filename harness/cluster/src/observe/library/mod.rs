@@ -1,4 +1,8 @@
-//! The lines that Raft libraries log by default, for runs and for `check`.
+//! Reads the lines that etcd-raft, raft-rs and hashicorp/raft log by default.
+//!
+//! These lines show terms, elections and, in part, votes. Some Raft invariants can thus be checked
+//! on an unmodified product that embeds such a library. Runs use this module, and so does
+//! `whitewater check` on existing logs.
 
 mod formats;
 mod membership;

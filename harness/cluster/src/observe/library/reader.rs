@@ -1,4 +1,9 @@
-//! Reads one node's lines, and leaves out those that would mislead a judge.
+//! Reads the Raft library's lines in one node's log, and leaves out those that would suggest a
+//! false violation.
+//!
+//! There are two such cases, both in etcd: a member that elects itself alone after
+//! `--force-new-cluster`, and old releases that log a node as the leader merely because its reply
+//! had a higher term.
 
 use protocol::NodeId;
 

@@ -1,4 +1,8 @@
-//! Follows the lines of one replica, and derives its trace events.
+//! Tracks one replica's term and vote through its Raft library's log lines, and derives its trace
+//! events.
+//!
+//! It also says how each line fits the earlier ones (`Step`). A log may span restarts or mix
+//! several replicas, and callers must not mistake that for a violation.
 
 use protocol::NodeId;
 use serde_json::{Value as Json, json};

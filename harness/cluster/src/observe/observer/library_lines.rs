@@ -1,4 +1,7 @@
 //! Derives partial traces from the standard lines of the nodes' Raft library.
+//!
+//! This connects the parsers of `observe/library` to a run. The traces are partial because a
+//! library does not log every event, so they support fewer invariants than complete ones.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,7 @@
 //! Replaces the ids and addresses in state lines with the names of the run's nodes.
+//!
+//! In a state line, a node logs its Raft state as JSON, and names its peers as the product does: by
+//! a number, an id or an address. Traces need the harness's names, such as `n1`.
 
 use std::collections::BTreeMap;
 

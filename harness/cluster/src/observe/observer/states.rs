@@ -1,5 +1,9 @@
 //! Derives complete traces from the nodes' state lines.
 //!
+//! In a state line, a node logs its Raft state (term, vote, role, log and commit index) as JSON
+//! after each change. Events follow from the differences between consecutive lines, so a product
+//! needs little more than a print statement to have its invariants checked.
+//!
 //! A defective line does not end the observation, because the other lines can still prove a
 //! violation. It rules out a valid outcome.
 

@@ -1,4 +1,8 @@
 //! Executes the steps of operator actions, and records them for bug reports.
+//!
+//! An operator action is an administrative request, such as a compaction, that is injected like a
+//! fault. Each step is a command line or an HTTP request, and is recorded as a shell command that a
+//! reader can repeat.
 
 use std::fs::File;
 use std::io::Write as _;

@@ -1,8 +1,9 @@
-//! Commands inside nodes.
+//! Runs commands inside nodes, instead of on the clients' host.
 //!
-//! A node with such commands has its own runner, the agent. The runner on the clients' host forwards
-//! requests to it over a Unix socket, which no network fault affects. A connection carries one
-//! request and its reply, each as a line of JSON.
+//! The *runner* is the helper process that executes a run's commands. A node with such commands has
+//! its own runner, the agent. The runner on the clients' host forwards requests to it over a Unix
+//! socket, which no network fault affects. A connection carries one request and its reply, each as
+//! a line of JSON.
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::os::unix::net::{UnixListener, UnixStream};

@@ -1,5 +1,8 @@
-//! The client program of a run with test commands, or with command lines in its system file. It
-//! starts and kills them on request, and checks the readiness of nodes. The coordinator decides when they run.
+//! The runner: the client program of a run with test commands, or with command lines in its system
+//! file.
+//!
+//! It is the harness's own binary with a hidden subcommand. It starts and kills the commands on
+//! request, and checks the readiness of nodes. The coordinator decides when they run.
 
 mod actions;
 mod agent;

@@ -1,4 +1,7 @@
-//! The runner's configuration, requests and replies.
+//! The configuration, requests and replies of the runner, the helper process that executes test
+//! commands and command-line clients for the harness.
+//!
+//! The configuration (`Spec`) is a JSON file that the runner reads when it starts.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

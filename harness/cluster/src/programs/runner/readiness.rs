@@ -1,4 +1,8 @@
 //! Decides when the nodes are ready, and when the setup of a test is complete.
+//!
+//! The workload must not begin while servers are still starting. Depending on the system, a node is
+//! ready when it listens on a port, when its container has started and is healthy, or when a
+//! `ready` command succeeds.
 
 use std::collections::BTreeMap;
 use std::io;

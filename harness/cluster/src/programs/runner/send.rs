@@ -1,4 +1,9 @@
-//! Sends the commands of `[api]`: as HTTP requests, through a session, or with a process each.
+//! Sends the commands of a system file's `[api]` to a node: as HTTP requests, through a
+//! command-line tool that stays running, or with one process for each.
+//!
+//! It also decides whether a command without an answer definitely failed, or may still take effect.
+//! A *fence* is the number that the workload writes as a barrier after each burst of commands; a
+//! node's state is read only if the node returns it.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};

@@ -1,4 +1,8 @@
 //! A tool that stays running, reads commands from its stdin, and prints a reply to each.
+//!
+//! This keeps one connection across commands, as an SQL transaction requires. If a reply may have
+//! several lines, each command is followed by one that prints a marker, which shows where the reply
+//! ends.
 
 use std::io::{self, PipeReader, Read as _, Write as _};
 use std::os::fd::AsFd as _;

@@ -1,4 +1,8 @@
 //! A product's API: templates of its commands, and the local reads that show its state.
+//!
+//! The workload `api` tests commands for which the harness has no model. It sends random commands,
+//! and then writes a new number as a barrier, the *fence*. Replicas that return the same fence must
+//! have the same state. This module validates the table `[api]`, and compiles it for that workload.
 
 mod read;
 mod table;

@@ -1,4 +1,8 @@
-//! A local read, and how its reply becomes a part of the state.
+//! A command that reads a node's own state, and how its reply is normalised for the comparison
+//! between replicas.
+//!
+//! Correct replicas may differ in some fields, or in the order of a list. A system file names those
+//! in `ignore` and `unordered`.
 
 use std::sync::LazyLock;
 

@@ -1,4 +1,5 @@
-//! The table `[api]` as users write it.
+//! The table `[api]` of a system file, as users write it: command templates, how to send them, and
+//! the reads whose replies must be equal on all replicas.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,8 @@
 //! Command templates: text with `<name>`, `<a|b>`, `<1..9>` and `<same name>`.
+//!
+//! The workload `api` expands them at random, so that one line of a system file stands for many
+//! commands. The four forms are a named value, a choice, a number in a range, and the value that a
+//! name last had in the same command.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::str::Chars;

@@ -1,4 +1,7 @@
-//! Host names and static addresses.
+//! The host names and static addresses of Compose services.
+//!
+//! Nodes share one network, without DNS. The names under which Compose would resolve a service,
+//! such as its aliases and its container name, must therefore be listed in advance.
 
 use std::collections::{BTreeMap, BTreeSet};
 

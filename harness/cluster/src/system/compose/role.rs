@@ -1,4 +1,5 @@
-//! Translates one Compose service to the keys of a role.
+//! Translates one Compose service to a table `[roles.NAME]` of a system file, which configures a
+//! group of nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -1,4 +1,5 @@
-//! The syntax within strings: interpolation, env files, commands and placeholders.
+//! The syntax within the strings of a Compose file: interpolation, env files, commands and
+//! placeholders.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,8 @@
 //! The shape of a command's result: what stays the same between requests with the same outcome.
+//!
+//! A shape is the exit code and the words of the output, with wildcards for changing numbers and
+//! for echoes of the request. Shapes are learned from sample requests before the workload, so that
+//! a tool's results can be classified without a pattern from the user.
 
 use serde_json::Value as Json;
 

@@ -1,4 +1,7 @@
 //! What psql or mysql printed for a statement, and what that proves about its transaction.
+//!
+//! The history may record a transaction as failed only if it cannot have committed. Once `COMMIT`
+//! was sent, the outcome is therefore indeterminate, unless the error code proves a rollback.
 
 use std::sync::LazyLock;
 

@@ -1,5 +1,8 @@
-//! Creates the table, and tries each statement on spare rows, so that a mistake in a system file
-//! is an error and no finding.
+//! Prepares an SQL database for the workload: creates the table, and tries each statement on spare
+//! rows (the *trial*).
+//!
+//! A mistake in a system file is thus reported as a configuration error, and not as a bug of the
+//! database.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;

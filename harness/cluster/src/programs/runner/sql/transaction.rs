@@ -1,4 +1,5 @@
-//! Translates a request to the statements of one transaction.
+//! Translates a client's request, such as a read, a compare-and-set or a list of micro-operations,
+//! to the SQL statements of one transaction, and executes them.
 
 use std::time::{Duration, Instant};
 
