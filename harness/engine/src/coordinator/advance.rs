@@ -1,4 +1,6 @@
-//! The work that is due within a phase, and the time of the next.
+//! Performs the work that is due within a phase of the run, and computes the next wake-up time.
+//!
+//! The coordinator reads no clock, so it tells the driver when to wake it.
 //!
 //! The order of the steps in [`Coordinator::advance`] is the order of the actions of one instant, so
 //! changing it changes the digests of lockstep runs.

@@ -1,5 +1,8 @@
 //! Forces races, by running a scenario's episodes one after the other, each on a healthy cluster.
 //!
+//! Many bugs need one operation to be interrupted at one place while something else happens to the
+//! same object. Random faults rarely produce that, so an *episode* arranges one such combination.
+//!
 //! An episode sets a breakpoint (its *point*), and starts an operation or a recovery (its *subject*).
 //! While a thread is held at the breakpoint, [`race`] runs other operations and faults (its
 //! *rivals*). Those words are keys of scenario files. All steps are ordinary operations and faults,

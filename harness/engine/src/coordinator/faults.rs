@@ -1,4 +1,9 @@
 //! Injects due faults, heals them, and records their effects ([`evidence`]).
+//!
+//! This is Jepsen's nemesis. `cluster::nemesis` defines the kinds of fault and their random
+//! schedule, and this module holds the faults that are pending or active in a run. A fault counts
+//! only with evidence of its effect, so one that has had none yet may be extended beyond its
+//! duration.
 
 mod backoff;
 mod directed;

@@ -1,4 +1,8 @@
 //! The coordinator's view of the nodes: incarnations, the faults that hold them, and their status.
+//!
+//! An *incarnation* is one start of a node. Faults overlap, so each node lists the faults that hold
+//! it down or paused, and restarts or resumes when the last of them is healed. Starts and signals
+//! are asynchronous, and stay pending until the driver confirms them.
 
 mod byzantine;
 mod elections;

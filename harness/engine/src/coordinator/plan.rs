@@ -1,4 +1,7 @@
-//! The policy of a run. `run::plan` decides it once, and each part goes whole to its owner.
+//! The policy of a run: its nodes, faults, clients and demands on recovery, as plain data.
+//!
+//! `run::plan` of the crate `search` decides it once, before the run begins. Each part, such as
+//! `FaultPlan` or `ClientPlan`, goes whole to the component of the coordinator that it configures.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! The first phase of a run: whether the cluster serves, and if not, why.
+//!
+//! The workload and the faults wait for this. A cluster that does not serve in time ends the run
+//! with an error, whose message names the silent node or the disagreement about the leader.
 
 use std::time::Duration;
 

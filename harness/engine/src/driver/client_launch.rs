@@ -1,4 +1,8 @@
 //! Prepares the command line, environment and files of the client program.
+//!
+//! The client program translates the harness's requests into a product's own protocol. If the
+//! system file has test commands or command lines, it is the built-in *runner*, which executes them
+//! and gets its settings from here. The real-time driver and the ptrace driver share this code.
 
 use std::collections::BTreeMap;
 use std::fs::Permissions;

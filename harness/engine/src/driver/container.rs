@@ -1,5 +1,9 @@
 //! Lays out a container's files, and starts the supervisor inside its image.
 //!
+//! The *supervisor* is the harness's own executable, which runs as the first process of the node
+//! and starts the product. An image may lack its dynamic loader and libraries, so those are
+//! supplied too.
+//!
 //! A node's directory `data` holds `layer`, `volumes` and `data` (its `{data_dir}`), so faults that
 //! damage or replace it reach all three. A shared volume is stored with the first node that can
 //! write it.

@@ -1,4 +1,7 @@
 //! Replaces the data directory of a stopped node. Copies are stored next to it.
+//!
+//! Faults use this to restart a node with an empty directory or a stale backup. The original is set
+//! aside, so that it can be put back if the node refuses to run on the replacement.
 
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::Path;

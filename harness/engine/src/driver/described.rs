@@ -1,4 +1,9 @@
-//! Fills the placeholders in the command lines of `[api]`, `[client.sql]` and actions, for each node.
+//! Fills the placeholders in the command lines of `[api]`, `[client.sql]` and actions, for each
+//! node.
+//!
+//! A system file can describe a product's requests as command lines, in place of a client program
+//! of its own. The built-in client program (the *runner*) executes them, and gets the filled lines
+//! in its settings.
 
 use std::collections::BTreeMap;
 

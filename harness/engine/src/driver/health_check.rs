@@ -1,4 +1,7 @@
-//! The transport-independent health check.
+//! The health check of a node, as a state machine that is independent of the transport.
+//!
+//! Its results tell the coordinator whether the node serves, and which node leads. Each driver
+//! sends the requests in its own way.
 //!
 //! A node receives `hello` once per incarnation and then `status` periodically, if it supports
 //! them. Other nodes receive the workload's readiness probe until it succeeds, and then count as

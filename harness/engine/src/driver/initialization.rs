@@ -1,4 +1,7 @@
-//! The state of `init` and of files that are written once.
+//! Tracks whether a node has run the system file's `init` command, and its write-once files.
+//!
+//! Both belong to the node's data: when a fault replaces the data directory, they must match the
+//! replacement.
 //!
 //! A marker file records whether a node is initialised. It is stored outside the data directory,
 //! where products neither see nor delete it, so the harness saves and restores it along with that

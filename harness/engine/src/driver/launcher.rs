@@ -1,4 +1,8 @@
 //! The settings with which nodes, containers and the client program are started.
+//!
+//! Every driver prepares its processes through one `Launcher`. It also remembers what changes
+//! between the starts of a node, such as an upgraded version or another restart command. Its
+//! methods are spread over `node_files`, `container`, `client_launch` and other files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

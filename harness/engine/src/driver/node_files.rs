@@ -1,4 +1,8 @@
-//! Node launch configuration and log files.
+//! Prepares each start of a node, and reads the end of its log.
+//!
+//! It turns the system file into a command line, an environment, `node.json` and the product's own
+//! configuration files. All drivers share this code. The end of the log is attached to an
+//! unexpected exit, to explain it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Seek, SeekFrom};

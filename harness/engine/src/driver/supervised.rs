@@ -1,4 +1,8 @@
 //! Talks to a node's supervisor, and explains its exit.
+//!
+//! The *supervisor* is a process of the harness inside a node, which runs `init` and starts the
+//! product. Its own exit status does not say whether `init` failed or which process ended, so it
+//! leaves a record of the cause. The coordinator needs that to tell a failed launch from a crash.
 
 use std::io::{self, PipeReader, PipeWriter, Write as _};
 use std::os::fd::OwnedFd;

@@ -1,4 +1,8 @@
 //! Observes a node's ports and its container's health check, without sending it anything.
+//!
+//! Clients that fail over, or that never ask a node, would hide that it has not come back after a
+//! fault. Each change in this passive view (a *survey*) goes to the coordinator, which uses it in
+//! the wait for recovery.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

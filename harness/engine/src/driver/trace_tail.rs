@@ -1,4 +1,7 @@
 //! Follows a node's trace files, like `tail -F`.
+//!
+//! A trace is the node's record of events such as elections, with one file for each start. Drivers
+//! follow it during the run while a fault or an operation waits for such an event.
 
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::PathBuf;

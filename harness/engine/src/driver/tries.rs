@@ -1,4 +1,5 @@
-//! Tracks client requests where the harness routes every message: stdio and protocol lockstep.
+//! Decides whether an unanswered client request failed or is indeterminate, where the harness
+//! routes every message: stdio and protocol lockstep.
 //!
 //! A request definitely failed only if it never reached a process. A request that was delivered or
 //! is in flight is indeterminate. A duplicated request is indeterminate even if it was rejected,

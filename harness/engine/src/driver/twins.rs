@@ -1,7 +1,8 @@
-//! Id translation for twins, where the harness routes messages.
+//! Translates the ids of twins, where the harness routes messages.
 //!
-//! A twin runs with the id of its original. A message to that id reaches both copies, each over its
-//! own link. The copies never exchange messages.
+//! A *twin* is a second process with the id of a Byzantine node, its original (Bano et al., OPODIS
+//! 2021). A message to that id reaches both copies, each over its own link, so a partition can make
+//! them equivocate. The copies never exchange messages.
 
 use cluster::net::Endpoint;
 use cluster::system::Byzantine;

@@ -1,4 +1,7 @@
-//! Progress reporting.
+//! The interface through which the caller of a run follows its progress.
+//!
+//! The engine calls it with snapshots of the run, from which the commands draw their progress
+//! display. A `Watcher` can also cancel a run that has not begun, or supply a debugger.
 
 use std::time::Duration;
 

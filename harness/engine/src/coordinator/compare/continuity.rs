@@ -1,4 +1,8 @@
-//! Tracks which events a state must survive, and after which ones it may differ.
+//! Counts the events that a node's state must survive, and those after which it may differ.
+//!
+//! A restart of a durable system must keep the state, whereas a disk fault or a restore may change
+//! it by design. The comparisons of replicas use these counts to decide whether an earlier reading
+//! may be compared with a later one.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,11 @@
-//! Drives the workload `api` in rounds: a burst of commands, a fence, and reads of each node's state.
+//! Drives the workload `api`, which sends a product's own commands and compares the nodes' states.
 //!
-//! The nodes are read again after every restart, action and heal, until the next burst. A script
-//! has only the commands, and the rounds fill its gaps. [`states`] judges the readings.
+//! The harness has no model of these commands, so it checks that replicas agree. Each *round* is a
+//! burst of commands, a barrier write of a new number (the *fence*), and a read of each node's
+//! state. A node that returns the fence should have applied the whole burst.
+//!
+//! The nodes are read again after every restart, operator action and heal, until the next burst. A
+//! script has only the commands, and the rounds fill its gaps. [`states`] judges the readings.
 
 mod burst;
 mod fields;

@@ -1,5 +1,7 @@
-//! The parts of the coordinator that episodes use. Operations, test commands and rounds of
-//! templates look alike here.
+//! The parts of the coordinator that the episode runner uses to force a race.
+//!
+//! The runner must start operations, inject faults and pick nodes under any workload. `Cluster`
+//! gives it one interface for generated operations, test commands and the workload `api`.
 
 use cluster::nemesis::episode::Victim;
 use protocol::NodeId;

@@ -1,4 +1,8 @@
-//! The rivals of an episode, from the visit of its point until the last of them has ended.
+//! Runs the operations and the fault that race with a thread at a breakpoint.
+//!
+//! This is the middle of an *episode*, an experiment that forces one race. It lasts from the hit of
+//! the breakpoint (the *point*) until the last of the racing operations and faults (the *rivals*)
+//! has ended. The *subject* is the operation or recovery that reached the breakpoint.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
-//! The faults that episodes ask for.
+//! Lets the episode runner schedule and end faults.
+//!
+//! An *episode* forces one race, for example a kill while a thread is held at a breakpoint. Its
+//! faults must follow the progress of that race, so they come from neither the random schedule nor
+//! a script.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! Records evidence that faults took effect.
+//!
+//! An injected fault may do nothing, as a partition does that no message tries to cross. The judge
+//! therefore counts a fault only if the fault log shows its effect, such as an exit, a confirmed
+//! stop or a dropped message.
 
 use std::collections::BTreeSet;
 

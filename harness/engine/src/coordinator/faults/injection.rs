@@ -1,4 +1,8 @@
 //! Injects one due fault: plans it, records it, and applies it.
+//!
+//! Planning chooses the targets and parameters, within the limits of the system's fault model. The
+//! record is flushed before the fault is applied, so that it survives a crash that the fault
+//! causes.
 
 use cluster::nemesis::impact::Impact;
 use cluster::nemesis::kinds::flap::Flap;

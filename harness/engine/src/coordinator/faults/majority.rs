@@ -1,4 +1,7 @@
-//! Follows which nodes have rejoined after a fault, and keeps a majority for `model.needs_majority`.
+//! Tracks which nodes have rejoined after a fault, and keeps a majority for `model.needs_majority`.
+//!
+//! Some systems, such as Galera, need an operator once they have lost their majority. For them, a
+//! random fault is skipped if it would leave none, unless the scenario names its kind.
 //!
 //! A running process may still be outside its group, and serve stale reads. A node has rejoined once
 //! it has acknowledged or returned a write that was invoked after the heal. If it serves no clients,

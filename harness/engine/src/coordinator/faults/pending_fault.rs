@@ -1,4 +1,8 @@
 //! The queue of pending faults, each due at a time or waiting for a trigger.
+//!
+//! Random and scripted faults share this queue. A *trigger* is an event, such as an election or a
+//! message, and aims a fault at a window that a random time would rarely hit. The predefined
+//! triggers are called *moments*.
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;

@@ -1,4 +1,8 @@
 //! Plans a due fault: passes the state of the cluster and of the run to `FaultKind::resolve`.
+//!
+//! Targets are chosen when the fault is due, because they depend on which nodes are up and which
+//! one leads. Nodes that are exempt from faults are left out here, so the fault kinds need not know
+//! about them.
 
 use cluster::nemesis::kinds::adversary::Aim;
 use cluster::nemesis::schedule::heuristics::Heuristic;

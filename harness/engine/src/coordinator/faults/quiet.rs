@@ -1,5 +1,9 @@
-//! Periods in which due faults are skipped: on request of a test, while states differ, or because the
-//! workload starves.
+//! Decides when due faults are skipped.
+//!
+//! A test can request a period without faults through `ANTITHESIS_STOP_FAULTS`. Faults also pause
+//! while a difference between the nodes' states is being confirmed, and while they keep every
+//! operation from succeeding. Single faults are skipped if a restart could hide a hang, or if the
+//! cluster is not ready for an operator action.
 
 use std::time::Duration;
 

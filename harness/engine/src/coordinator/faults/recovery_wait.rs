@@ -1,4 +1,4 @@
-//! The heuristic `recover`: a drawn fault waits until the cluster has recovered from the previous
+//! The heuristic `recover`: a random fault waits until the cluster has recovered from the previous
 //! one.
 //!
 //! A product may need many seconds to restart a node or to form a new view. If faults keep coming

@@ -1,4 +1,8 @@
 //! The random faults of a run, as a function of the seed.
+//!
+//! The schedules come from `cluster::nemesis`. This module picks the one that the run's plan asks
+//! for, and applies heuristics such as `slow-syncs` to it. It also supplies the faults of a
+//! *branch*: a run that repeats another up to some time, and continues with a new seed.
 
 use std::time::Duration;
 

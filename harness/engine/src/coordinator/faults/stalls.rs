@@ -1,6 +1,9 @@
-//! Arms randomly drawn stalls, and injects each one when a thread reaches its code site.
+//! Arms random stalls, and injects each one when a thread reaches its code location (its *site*).
 //!
-//! A stall and its rivals (the events injected during it) are recorded with the trigger of the
+//! A stall holds one thread while the rest of its node runs, which exposes races whose window has
+//! no syscall.
+//!
+//! A stall and its *rivals* (the events injected during it) are recorded with the trigger of the
 //! stall's site. In a script made from the records, the rivals therefore stay inside the stall when
 //! other faults are removed.
 

@@ -1,4 +1,4 @@
-//! Suspends drawn faults while they keep every operation from succeeding.
+//! Suspends random faults while they keep every operation from succeeding.
 //!
 //! Where an election takes longer than the gap between two faults, a schedule can leave the cluster
 //! without a leader from start to end, and the run is vacuous. One success is enough to resume.

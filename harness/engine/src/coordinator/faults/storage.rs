@@ -1,4 +1,8 @@
 //! Disk errors and corruption: which nodes they may hit, and their evidence.
+//!
+//! A replicated system can repair lost data only from intact copies. Permanent corruption and
+//! random erasure of data directories are therefore limited to a minority of the nodes, over the
+//! whole run.
 
 use cluster::nemesis::kinds::operators::request;
 use cluster::nemesis::{self, DamageKind, FaultAction, Plan, Restart, Skip};

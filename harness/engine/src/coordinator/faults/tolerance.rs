@@ -1,4 +1,8 @@
 //! Keeps the faults of a run with `availability` within `model.tolerates`.
+//!
+//! Such a run demands progress during faults, which a system owes only up to the number of faulty
+//! nodes that it claims to tolerate. A due fault is skipped if it would exceed that number together
+//! with the active faults and the nodes that are down or still starting.
 
 use cluster::nemesis::impact::Impact;
 use cluster::nemesis::{FaultKind, Plan, Skip};

@@ -1,4 +1,7 @@
 //! Byzantine nodes and twins. Their status and their exits do not count against the cluster.
+//!
+//! A *twin* is a second process with the identity and keys of a Byzantine node. The two hear
+//! different peers, and so equivocate (Bano et al., OPODIS 2021).
 
 use cluster::nemesis::targets::minority;
 use cluster::system::Byzantine;

@@ -1,4 +1,8 @@
-//! Nodes under a supervisor: their `init`, and faults on single processes.
+//! Tracks the nodes that run under a supervisor: their `init`, and faults on single processes.
+//!
+//! The *supervisor* is a process of the harness inside a node. It runs the system file's `init`
+//! command before the product starts. In a node with several processes, it kills, stops or restarts
+//! one of them on request, while the others keep running.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,8 @@
 //! Nodes with failing disks or corrupt files. They may stop, and are then restarted.
+//!
+//! A correct node may abort on an I/O error or a bad checksum. This module remembers which storage
+//! faults have hit each node, so that such an exit is attributed to the fault and not reported as a
+//! crash.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,8 @@
-//! The nodes whose ports or health checks have yet to recover. Clients that fail over, or that never
-//! ask a node, hide it from all other evidence.
+//! Finds the nodes whose ports or container health checks have yet to recover.
+//!
+//! Clients that fail over, or that never ask a node, hide such a node from all other evidence. The
+//! driver therefore reports each node's listening ports and health (a *survey*), and the wait for
+//! recovery after the last heal uses the result.
 
 use cluster::manifest::{Absences, Unhealthy};
 use protocol::NodeId;

@@ -1,4 +1,7 @@
-//! The actions whose commands are in the system file.
+//! Executes the operator actions whose commands are in the system file.
+//!
+//! An operator action is an administrative request, such as a compaction, that is injected as a
+//! fault. `run` and `undo` are its commands, and `done` and `undone` test whether they have worked.
 //!
 //! An action goes through `run` and `done`, stays in force until its fault is healed, and goes
 //! through `undo` and `undone`. Once `run` may have had an effect, `undo` is owed. A node's data is

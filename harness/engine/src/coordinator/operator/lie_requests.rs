@@ -1,8 +1,10 @@
-//! The operator's requests for the `lie` fault.
+//! The operator's requests for the `lie` fault, which asks Byzantine nodes to alter and re-sign
+//! their messages.
 //!
-//! A node reports its number of lies only in the reply to `stop_lying`. So an expired fault first
-//! sends `stop_lying`, and then sends `lie` with another seed to the nodes that have not lied yet.
-//! A process exit ends the lying, so the next incarnation gets a new `lie` request.
+//! The fault has taken effect only if a node has altered a message. A node reports its number of
+//! lies only in the reply to `stop_lying`. So an expired fault first sends `stop_lying`, and then
+//! sends `lie` with another seed to the nodes that have not lied yet. A process exit ends the
+//! lying, so the next incarnation gets a new `lie` request.
 
 use cluster::net::FaultId;
 use protocol::NodeId;

@@ -1,4 +1,8 @@
-//! Schedules test commands, which replace the clients' operations.
+//! Schedules test commands: ordinary programs that replace the clients' operations as the workload.
+//!
+//! They come from the system file's `[commands]`, or from directories of Antithesis test commands.
+//! As in Antithesis, a *driver* here is a command that makes the load. A helper process, the
+//! *runner*, starts and kills the commands when this module asks it to.
 //!
 //! Each client runs one command at a time, and each invocation is an operation of the history. A
 //! command counts as hung only while there are no faults: its timeout starts at the last heal at

@@ -1,4 +1,8 @@
-//! What clients do: their operations or test commands, and when and where they invoke them.
+//! The clients' side of a run: what they invoke, and when and where they invoke it.
+//!
+//! A run has one of three kinds of `Workload`: generated or scripted operations, test commands
+//! (ordinary programs), or the bursts of commands of the workload `api`. The enum lets the phases
+//! of the run start and advance each kind in the same way.
 
 pub(crate) mod aim;
 pub(crate) mod client;

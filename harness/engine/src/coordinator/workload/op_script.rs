@@ -1,4 +1,8 @@
 //! A scenario's scripted operations: their clients, times, triggers and nodes.
+//!
+//! A script replaces the workload's generator, so that a scenario can spell out the operations that
+//! show a bug. This module also derives the reads that follow the last heal from the keys that the
+//! script accesses.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 

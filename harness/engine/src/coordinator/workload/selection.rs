@@ -1,4 +1,8 @@
-//! Draws the test commands of one run from a system's templates.
+//! Chooses the test commands of one run from a system's templates, by the seed.
+//!
+//! Test commands are ordinary programs that serve as the workload. As in Antithesis, a *template*
+//! is a set of commands that belong together, and a *driver* is a command that makes the load. A
+//! run uses one template.
 
 use std::time::Duration;
 

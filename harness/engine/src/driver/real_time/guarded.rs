@@ -1,4 +1,8 @@
-//! Handles the guardian's events for nodes and helper processes.
+//! Translates the guardian's reports about processes into events for the coordinator.
+//!
+//! The *guardian* is a child of the harness that starts, signals and reaps the nodes, so that none
+//! outlives the run. It also runs helpers, such as the client program. A helper's early exit, or
+//! the guardian's own, is a harness failure and not a finding about the product.
 
 use cluster::host::guardian::{Exited, GuardianEvent};
 use cluster::net::netns::is_holder;

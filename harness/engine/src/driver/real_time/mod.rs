@@ -1,4 +1,9 @@
-//! The real-time driver: tokio, processes, sockets, the machine's clock.
+//! The real-time driver: runs the nodes as ordinary processes, on the machine's clock.
+//!
+//! A tokio event loop passes events to the coordinator and executes its actions. Messages travel
+//! through TCP proxies or a router for stdin and stdout, where link faults apply. The *guardian*, a
+//! child process, starts and signals the nodes. Unlike in lockstep, a seed does not repeat a run
+//! exactly.
 
 pub(super) mod client_task;
 mod guarded;

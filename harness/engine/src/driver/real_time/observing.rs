@@ -1,4 +1,7 @@
 //! Runs the observer on its own thread, so that a slow decoder delays neither nodes nor clients.
+//!
+//! The *observer* derives trace events, such as votes and commits, from the output of an unmodified
+//! product. A *decoder* is a program that parses the product's formats for it.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

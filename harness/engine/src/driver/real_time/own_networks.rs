@@ -1,4 +1,7 @@
 //! Creates a network namespace for each node, and one for the client program.
+//!
+//! Each node then has its own IP address, so unmodified servers can all listen on the same ports.
+//! This module also starts the client program in its namespace.
 
 use std::os::fd::OwnedFd;
 use std::sync::Arc;

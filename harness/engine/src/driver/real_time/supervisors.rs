@@ -1,4 +1,8 @@
-//! Talks to the supervisors of nodes in real time.
+//! Receives the reports of the nodes' supervisors in real time.
+//!
+//! A *supervisor* is a process of the harness inside a node. It runs the node's `init` command, and
+//! signals single processes for faults. The coordinator needs to know when `init` has completed,
+//! and takes a confirmed signal as the evidence of its fault.
 
 use std::os::fd::OwnedFd;
 

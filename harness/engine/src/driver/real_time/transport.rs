@@ -1,4 +1,7 @@
 //! The real-time transports: TCP and stdio.
+//!
+//! `Transport` gives the event loop one interface to both, for applying link faults and for reading
+//! the counters that prove their effect.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

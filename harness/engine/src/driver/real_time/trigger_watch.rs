@@ -1,4 +1,5 @@
-//! Event sources for triggers in real time.
+//! Reports trace events and messages in real time, for the faults and operations that wait for such
+//! an event (a *trigger*).
 //!
 //! While a trigger is armed, trace files are polled and TCP messages are reported as they are
 //! logged. Events are milliseconds late and carry that delay. Events from before arming are

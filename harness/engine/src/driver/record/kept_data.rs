@@ -1,4 +1,8 @@
 //! Decides which of the nodes' data stays in the run directory.
+//!
+//! The data helps to debug a failure, but a long series of runs would fill the disk with it. So a
+//! lockstep run copies a node's data from scratch space only up to a size limit, and large
+//! container layers are removed after a valid run.
 
 use std::fs::Permissions;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};

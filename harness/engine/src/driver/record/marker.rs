@@ -1,4 +1,7 @@
 //! Writes `marks.jsonl`: polls the lengths of node logs and, under clock faults, of traces.
+//!
+//! Timestamps in those files come from the node's clock, which faults skew. A *mark* records when a
+//! file grew by the harness's clock, so that reports can place its lines on the run's timeline.
 
 use std::fs::File;
 use std::io::{Seek as _, SeekFrom};

@@ -1,4 +1,8 @@
 //! Writes `status.jsonl`, and marks the first sample after state was discarded by design.
+//!
+//! The samples are the nodes' replies to `status`, and the checker compares their terms and log
+//! positions over time. That assumes stable storage. Without the mark `fresh`, a restore or a wiped
+//! node would look like a violation.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,8 @@
 //! Corruption of a crashed node's files, and its repair.
+//!
+//! A `damage-*` fault flips one bit or truncates one file, at a position that the seed determines.
+//! The original bytes are kept: a node may rightly refuse to start on a corrupt file, and the
+//! repair lets it rejoin.
 
 use std::fs::OpenOptions;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};

@@ -1,4 +1,8 @@
-//! Tracks the node output that follows an injected storage fault.
+//! Records which output of a node follows an injected storage fault.
+//!
+//! A correct node may panic or fail an assertion after an I/O error or on a corrupt file. That
+//! range of its output is *excused*: it is listed in the manifest's `suppressed_output`, and the
+//! judge does not count its alarms or failed assertions as violations.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};

@@ -1,4 +1,7 @@
 //! The interface between the virtual-time drivers and `whitewater debug`.
+//!
+//! That command replays a run and *freezes* it at a requested place: virtual time stands still, and
+//! one node's processes are stopped so that a debugger can attach to them.
 
 use std::path::PathBuf;
 

@@ -1,4 +1,7 @@
-//! The virtual-time drivers: protocol lockstep and traced lockstep.
+//! The virtual-time drivers, in which a seed repeats a run exactly.
+//!
+//! In *protocol lockstep* (`lockstep`), nodes cooperate: they act only when the driver sends them a
+//! step. In *traced lockstep* (`traced`), unmodified binaries run under ptrace.
 //!
 //! Both implement `event_loop::Driver` over the shared `state::Sim`, which holds the coordinator,
 //! the clock, the timer queue and the records. A driver supplies only how nodes execute.

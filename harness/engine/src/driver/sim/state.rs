@@ -1,4 +1,8 @@
 //! The state that both virtual-time drivers share.
+//!
+//! `Sim` holds the coordinator, the virtual clock, the timer queue and the records. Protocol
+//! lockstep and the ptrace driver each add their nodes and their network. This file also defines
+//! the configuration that such a run takes, and the result that it returns.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;

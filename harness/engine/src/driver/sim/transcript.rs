@@ -1,4 +1,8 @@
 //! Transcripts of node output, for detecting nondeterminism in repeated runs.
+//!
+//! The first run records each answer of a node, or the tracer's journal of syscalls, and a
+//! repetition is compared with that. A differing digest shows only that the runs diverged, whereas
+//! a transcript shows the first line or syscall that differs.
 
 use protocol::NodeId;
 use protocol::lockstep::{Breach, quoted};

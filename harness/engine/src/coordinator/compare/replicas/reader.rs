@@ -1,4 +1,7 @@
 //! Sends the requests that read a node's own state, one at a time.
+//!
+//! The comparisons of replicas send them through a `Reader`, which assigns the message ids and
+//! abandons a request at its timeout. These requests are not operations of the history.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
-//! The size and the timing of a burst of commands, and of the still period after it.
+//! Chooses the size and timing of a burst of `api` commands, and of the pause after it.
+//!
+//! The bursts vary because bugs need different timings. A long pause lets a fault come and go while
+//! the state must stay the same. Commands that are sent during a fault are missed by some nodes,
+//! which must then catch up.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! The fields in which two states differ.
+//!
+//! The workload `api` compares the states that it reads from nodes, and reports these fields. Each
+//! has a *general path*: its path without the positions, ids and random names that vary between
+//! runs. Two values of the barrier write (the *fence*) do not count as a difference.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,8 @@
 //! Proves that reads are local: a node must show its state while all others are stopped.
 //!
+//! The workload `api` compares the states of nodes. If they forwarded the reads to one node, their
+//! agreement would prove nothing.
+//!
 //! A partition would not expose a tool that follows a redirect. Two nodes are tried, because one of
 //! them may be the leader.
 

@@ -1,4 +1,8 @@
-//! Reads the states of nodes, one after the other.
+//! Reads the states of nodes for the workload `api`, one node after the other.
+//!
+//! A state takes several commands to read, and its node may lag. So the number of the latest
+//! barrier write (the *fence*) is read before and after the state, and the state is used only if
+//! both reads return it.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

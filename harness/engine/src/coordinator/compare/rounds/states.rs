@@ -1,4 +1,7 @@
-//! The rule: all states that show the same fence are equal.
+//! Checks the rule of the workload `api`: all states that show the same fence are equal.
+//!
+//! The *fence* is a number that is written after each burst of commands, as a barrier. A node that
+//! returns it should have applied the whole burst.
 //!
 //! Nodes are compared with each other, and with a *reference*: the state before a restart or an
 //! action. A difference is a *suspicion* until it has lasted on a healed cluster.

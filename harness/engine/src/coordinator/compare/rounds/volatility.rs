@@ -1,7 +1,9 @@
-//! Which changes across a recovery are explained by changes on an idle cluster.
+//! Decides which changes of state across a recovery are explained by changes on an idle cluster.
 //!
-//! Once a key has expired, no change at its general path proves a bug, since other keys may expire
-//! too. But nothing shows that they did, so their changes leave the check undecided.
+//! The workload `api` expects a restart to keep the state, but some of it changes by itself, such
+//! as a TTL. Once a key has expired, no change at its general path (the path without ids, such as
+//! `/#` for `/lease-1`) proves a bug, since other keys may expire too. But nothing shows that they
+//! did, so their changes leave the check undecided.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::BuildHasher as _;

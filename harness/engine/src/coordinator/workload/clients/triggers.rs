@@ -1,5 +1,8 @@
-//! Operations that an event causes: scripted operations with a trigger, the bursts of operations
-//! that clients send to a stalled node, and the operations of episodes.
+//! Invokes the operations that an event causes, rather than the clients' regular rate.
+//!
+//! They must fall into a narrow window. They are scripted operations with a trigger, the bursts
+//! that clients send to a node with a stalled thread, and the operations of *episodes*, which are
+//! experiments that force one race.
 
 use cluster::nemesis::schedule::moments::{Condition, Seen};
 use protocol::NodeId;

@@ -1,4 +1,8 @@
-//! Executes the coordinator's actions.
+//! Executes the coordinator's actions in protocol lockstep, where nodes run only when the driver
+//! sends them a step.
+//!
+//! This is that driver's implementation of `event_loop::Driver`. A kill is a real SIGKILL, whereas
+//! pauses, clock faults and link faults only change the steps that a node receives.
 
 use std::rc::Rc;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! The clock of a node that speaks the lockstep protocol.
+//!
+//! Such a node learns the time from the driver, so a clock fault is a mapping from virtual time to
+//! the node's time. The inverse mapping schedules the wake-ups that the node requests.
 
 use tracer::Skew;
 

@@ -1,4 +1,8 @@
-//! Process exits, and the shutdown of a run.
+//! Handles process exits and the shutdown of a run, in protocol lockstep.
+//!
+//! Processes exit in real time, and the *guardian*, a child of the harness that starts and reaps
+//! them, reports the exits in any order. The driver holds those reports until an exit is due in
+//! virtual time, so that their real order does not affect the run.
 
 use std::time::{Duration, Instant};
 

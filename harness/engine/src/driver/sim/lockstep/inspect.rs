@@ -1,4 +1,8 @@
-//! Follows and stops a node's processes for a debugger.
+//! Follows and stops a node's processes for `whitewater debug`, in protocol lockstep.
+//!
+//! These nodes do not normally run under ptrace. If the request needs a node's syscalls, a follower
+//! is attached to its processes. At the requested place they get SIGSTOP, so that a debugger can
+//! attach.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,8 @@
-//! The step scheduler: starts the steps within the lookahead and waits for their output.
+//! The scheduler of protocol lockstep: starts the nodes' steps, and waits for their output.
+//!
+//! A *step* gives a node its due messages or a wake-up. No message arrives sooner than the minimum
+//! network latency (the *lookahead*), so the steps within that window cannot affect each other, and
+//! run concurrently.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

@@ -1,4 +1,8 @@
-//! Per-node state: the inbox, the step in flight and its parsed output.
+//! The driver's state for one node in protocol lockstep: its inbox, and the step in flight.
+//!
+//! A *step* gives the node its due messages or a wake-up, and the node answers with its effects,
+//! such as messages and trace events. They are parsed and held here until `effects` commits them in
+//! the order of virtual time.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};

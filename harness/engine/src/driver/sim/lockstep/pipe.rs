@@ -1,4 +1,7 @@
 //! Non-blocking, line-buffered I/O on a node's pipes.
+//!
+//! In protocol lockstep, one thread serves all nodes with poll(2). It must not block on a node that
+//! is slow to read or to write.
 
 use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::ops::Range;

@@ -1,4 +1,7 @@
-//! The trace of one incarnation, as a file.
+//! Writes the trace file of one incarnation (one start of a node).
+//!
+//! In protocol lockstep, a node sends its trace events, such as votes and commits, to the driver
+//! along with its messages. The driver writes them here for the judge's invariant checks.
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write as _};

@@ -1,4 +1,7 @@
-//! Executes the coordinator's actions.
+//! Executes the coordinator's actions on nodes that run under ptrace.
+//!
+//! This is that driver's implementation of `event_loop::Driver`. It turns starts, kills, pauses,
+//! clock faults and stalls into calls to the tracer, and link faults into rules of the router.
 
 use std::collections::BTreeSet;
 

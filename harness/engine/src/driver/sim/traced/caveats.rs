@@ -1,4 +1,7 @@
 //! Formats the tracer's caveats for a run's manifest.
+//!
+//! A *caveat* warns that a program did something under ptrace for which the run may differ from
+//! Linux, or may not repeat. Equal caveats of several hosts become one sentence for the user.
 
 use tracer::Caveat;
 

@@ -1,4 +1,8 @@
-//! The requests to and replies from the client program.
+//! Exchanges requests and replies with a client program that runs under ptrace.
+//!
+//! The client program translates the harness's requests into a product's own protocol. It runs only
+//! while the driver runs the tracer, so a write to its stdin must not block. Requests that have
+//! timed out are remembered, because a late reply is still checked.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, PipeWriter, Write as _};

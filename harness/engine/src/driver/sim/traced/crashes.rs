@@ -1,4 +1,8 @@
 //! Attributes the crash of a process to the exit of its node, or records that the node survived it.
+//!
+//! A server often runs below a shell or a supervisor, or forks workers, so the exit status of its
+//! node can hide a crash. The tracer sees the crashes of child processes too, and this module
+//! writes them to the manifest for the judge.
 
 use std::time::Duration;
 

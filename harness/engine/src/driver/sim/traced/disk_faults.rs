@@ -1,4 +1,8 @@
 //! Passes disk faults to the tracer, and their effects to the coordinator.
+//!
+//! The tracer intercepts a node's file operations with ptrace, and makes them fail or block. An
+//! affected operation is the evidence that the fault took effect, and explains a later exit of the
+//! node.
 
 use std::path::Path;
 

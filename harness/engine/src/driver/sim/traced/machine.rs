@@ -1,4 +1,8 @@
-//! Runs the tracer between timers, and routes its output.
+//! The main loop of the ptrace driver: runs the tracer between timers, and routes its output.
+//!
+//! The tracer executes unmodified programs in virtual time, until they produce output or the next
+//! timer is due. Their packets go to the router, where link faults apply. Replies of the client
+//! program and exits become events for the coordinator.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::{File, OpenOptions};

@@ -1,4 +1,4 @@
-//! Traced lockstep: deterministic execution of unmodified binaries.
+//! Traced lockstep: deterministic execution of unmodified binaries under ptrace.
 //!
 //! The nodes and the client program each run on a host of a [`tracer::Machine`], one thread at a
 //! time, in virtual time. Their packets pass through the same [`Router`](cluster::net::Router) as

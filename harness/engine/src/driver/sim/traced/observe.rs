@@ -1,4 +1,8 @@
 //! Feeds the tracer's packets and file events to the observer.
+//!
+//! An unmodified product writes no trace of its votes and commits, which the invariant checks need.
+//! The *observer* derives one from the product's traffic, file writes and logs. It also names the
+//! messages that triggers wait for.
 
 use cluster::observe::{Base64, CLIENT, Decoded, Direction, Record};
 use protocol::NodeId;

@@ -1,5 +1,9 @@
 //! Files outside the nodes' directories: the paths that the system file declares, and the accesses
 //! that the tracer detects.
+//!
+//! A simulated power loss does not affect such files, and nodes may share them with each other and
+//! with later runs. The accesses are recorded for the judge's check `outside-files`.
+//! `outside_paths` in the system file exempts harmless ones.
 
 use std::path::{Path, PathBuf};
 

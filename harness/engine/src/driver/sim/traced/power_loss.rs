@@ -1,4 +1,7 @@
-//! Turns the tracer's report of a power loss into bounded evidence.
+//! Turns the tracer's report of a simulated power loss into evidence for the fault log.
+//!
+//! The evidence tells the user which unsynced bytes and directory operations the node lost. A node
+//! may lose many, so each list is cut at a fixed length.
 
 use results::power_loss::{DiskModel, PowerLoss};
 use tracer::FileLoss;

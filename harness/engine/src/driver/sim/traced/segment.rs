@@ -1,4 +1,8 @@
-//! TCP packets in transit between two hosts.
+//! TCP packets in transit between two hosts of the ptrace driver.
+//!
+//! A packet carries the messages that end in it, so that triggers can see them arrive. A TCP fault
+//! may deliver a packet in pieces, so each link has a queue that remembers how much of its first
+//! packet has been delivered.
 
 use std::collections::VecDeque;
 

@@ -1,4 +1,7 @@
-//! Records the distinct file operations and sites of nodes.
+//! Records the distinct file operations and code locations (*sites*) that nodes reach under ptrace.
+//!
+//! The guided search uses them as coverage feedback, to choose later runs. To bound the record,
+//! only the 1st, 2nd, 4th, … occurrence of a file operation is kept.
 
 use std::collections::HashMap;
 use std::path::Path;

@@ -1,4 +1,8 @@
-//! The sites that a scenario needs, and the names of those in files.
+//! Collects the sites that a scenario needs, and names the files in the sites of file operations.
+//!
+//! A *site* is a code location or a file operation at which the tracer can hold a thread or fire a
+//! trigger. The driver keeps the scenario's requests so that it can report those that the nodes'
+//! binaries cannot meet.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,4 +1,8 @@
 //! Reports the hits of sites to the coordinator, and records code coverage.
+//!
+//! A *site* is a code location at which the tracer can hold a thread. The coordinator answers a hit
+//! with a stall or another fault that waits for it. A *send point* is reported in the same way, but
+//! stands for sending a message of some size to a peer.
 
 use cluster::nemesis::episode;
 use cluster::nemesis::schedule::moments::SiteVisit;

@@ -1,4 +1,8 @@
 //! Records the threads and goroutines that stay stuck, grouped by function.
+//!
+//! A timeout shows that a node hangs, but not where. The tracer samples the stacks, and only tasks
+//! that were stuck at every sample are kept. The judge names a hang by them, which tells different
+//! hangs apart.
 
 use cluster::manifest::Stack;
 use protocol::NodeId;

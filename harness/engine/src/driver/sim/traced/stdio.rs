@@ -1,4 +1,4 @@
-//! Connects the stdio router to the pipes of traced nodes.
+//! Connects the stdio router to the pipes of nodes that run under ptrace.
 //!
 //! As in protocol lockstep, a trigger sees a message before it is routed or delivered, so the fault
 //! applies to that message too.

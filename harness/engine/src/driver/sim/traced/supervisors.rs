@@ -1,4 +1,8 @@
-//! Handles reports from the supervisors of traced nodes.
+//! Handles reports from the supervisors of nodes that run under ptrace.
+//!
+//! A *supervisor* is a process of the harness inside a node, and the parent of the node's processes
+//! if it has several. It confirms the signals of faults on single processes. It also names the main
+//! process, which `whitewater debug` needs to know.
 
 use cluster::host::guardian::descendants_of;
 use cluster::host::supervisor::Report;
