@@ -68,7 +68,7 @@ pub fn schedule(seed: u64, kinds: usize, pace: Pace, moments: &[&'static Moment]
         pace,
         moments: moments.to_vec(),
         deck: Vec::new(),
-        relay: None,
+        rolling_crashes: None,
         rolling_crash: VecDeque::new(),
         id: 0,
         at: Duration::ZERO,
@@ -87,7 +87,7 @@ pub struct Schedule {
     /// The kinds not yet dealt since the last shuffle.
     deck: Vec<usize>,
     /// Draws rolling crashes, if they are enabled.
-    relay: Option<RollingCrashes>,
+    rolling_crashes: Option<RollingCrashes>,
     /// The remaining faults of the current rolling crash.
     rolling_crash: VecDeque<Due>,
     /// The id of the next fault.
@@ -98,8 +98,8 @@ pub struct Schedule {
 
 impl Schedule {
     /// Inserts rolling crashes between the other faults.
-    pub fn with_relay(self, relay: Option<RollingCrashes>) -> Schedule {
-        Schedule { relay, ..self }
+    pub fn with_rolling_crashes(self, rolling_crashes: Option<RollingCrashes>) -> Schedule {
+        Schedule { rolling_crashes, ..self }
     }
 }
 
@@ -117,8 +117,10 @@ impl Iterator for Schedule {
         if self.kinds == 0 || at + SHORTEST > pace.length {
             return None;
         }
-        if let Some((rolling_crash, end)) =
-            self.relay.as_ref().and_then(|relay| relay.sequence(id, at, pace))
+        if let Some((rolling_crash, end)) = self
+            .rolling_crashes
+            .as_ref()
+            .and_then(|rolling_crashes| rolling_crashes.sequence(id, at, pace))
         {
             (self.id, self.at, self.rolling_crash) =
                 (id + rolling_crash.len() as u64, end, rolling_crash);

@@ -105,7 +105,7 @@ pub struct FaultPlan {
     pub names_stalls: bool,
     /// Whether a run uses only a few fault kinds and moments. Suits lockstep, where runs are cheap.
     pub is_focused: bool,
-    /// Whether the schedule has rolling crashes (`nemesis::relay`).
+    /// Whether the schedule has rolling crashes (`nemesis::schedule::rolling_crashes`).
     pub has_rolling_crashes: bool,
     /// Whether nodes can be killed between two effects of a step.
     pub can_halt: bool,

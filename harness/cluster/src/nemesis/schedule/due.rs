@@ -34,7 +34,7 @@ pub struct Due {
     pub joins_after: Option<Duration>,
     /// If set, the fault heals this long after the event, unless `lasts` expires first.
     pub ends_with: Option<(&'static Moment, Duration)>,
-    /// The fault's role in a rolling crash (`relay`). Such a fault is postponed until earlier
+    /// The fault's role in a rolling crash. Such a fault is postponed until earlier
     /// victims have recovered.
     pub turn: Option<Turn>,
 }

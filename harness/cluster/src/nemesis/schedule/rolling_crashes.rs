@@ -107,7 +107,7 @@ mod tests {
 
     fn drawn(seed: u64, kinds: &[&'static FaultKind]) -> Vec<Due> {
         let schedule = schedule(seed, kinds.len(), PACE, &[]);
-        schedule.with_relay(RollingCrashes::new(seed, kinds)).collect()
+        schedule.with_rolling_crashes(RollingCrashes::new(seed, kinds)).collect()
     }
 
     #[test]

@@ -62,8 +62,10 @@ impl Source {
             Schedule::Confirmation(_) => Box::new(confirmation::draw(seed, kinds.len(), self.pace)),
             Schedule::Episodes(_) => Box::new(std::iter::empty()),
             Schedule::Random => {
-                let relay = RollingCrashes::new(seed, &kinds).filter(|_| plan.has_rolling_crashes);
-                let drawn = schedule(seed, kinds.len(), self.pace, &self.awaited).with_relay(relay);
+                let rolling_crashes =
+                    RollingCrashes::new(seed, &kinds).filter(|_| plan.has_rolling_crashes);
+                let drawn = schedule(seed, kinds.len(), self.pace, &self.awaited)
+                    .with_rolling_crashes(rolling_crashes);
                 Box::new(follow(drawn, seed, kinds.clone(), plan.moments.clone(), plan.heuristics))
             }
         };
