@@ -2,8 +2,10 @@
 //!
 //! The strategy stays on the calling thread, so it needs no locks. Each job has its own thread.
 
+use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::mpsc;
+use std::sync::{Mutex, mpsc};
+use std::thread::Scope;
 use std::time::{Duration, Instant};
 
 /// Interval of [`Strategy::tick`].
@@ -31,26 +33,36 @@ pub fn execute<S: Strategy>(
     workers: usize,
     run: impl Fn(S::Job) -> S::Output + Sync,
 ) {
-    let (done, results) = mpsc::sync_channel(0);
-    let (run, done) = (&run, &done);
-    // The closure owns the receiver, so that unwinding unblocks the senders.
-    std::thread::scope(move |scope| {
+    // The channel only signals, because one for each type of output is slow to compile.
+    let (done, ended) = mpsc::channel::<()>();
+    let outputs = Mutex::new(VecDeque::new());
+    let (run, done, outputs) = (&run, &done, &outputs);
+
+    std::thread::scope(|scope| {
         let (mut running, mut ticked) = (0, Instant::now());
         loop {
             while running < workers.max(1)
                 && let Some(job) = strategy.next()
             {
-                let work = move || drop(done.send(catch_unwind(AssertUnwindSafe(|| run(job)))));
-                let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
-                thread.spawn_scoped(scope, work).expect("cannot start a thread");
+                let work = move || {
+                    let output = catch_unwind(AssertUnwindSafe(|| run(job)));
+                    outputs.lock().expect("no panic holds the lock").push_back(output);
+                    done.send(()).expect("the receiver outlives the threads");
+                };
+                spawn(scope, Box::new(work));
                 running += 1;
             }
             if running == 0 {
                 return;
             }
-            if let Ok(output) = results.recv_timeout(TICK.saturating_sub(ticked.elapsed())) {
+
+            if ended.recv_timeout(TICK.saturating_sub(ticked.elapsed())).is_ok() {
                 running -= 1;
-                strategy.observe(output.unwrap_or_else(|panic| resume_unwind(panic)));
+                let output = outputs.lock().expect("no panic holds the lock").pop_front();
+                match output.expect("each signal follows an output") {
+                    Ok(output) => strategy.observe(output),
+                    Err(panic) => resume_unwind(panic),
+                }
             }
             if ticked.elapsed() >= TICK {
                 strategy.tick();
@@ -58,6 +70,11 @@ pub fn execute<S: Strategy>(
             }
         }
     });
+}
+
+fn spawn<'scope>(scope: &'scope Scope<'scope, '_>, work: Box<dyn FnOnce() + Send + 'scope>) {
+    let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
+    thread.spawn_scoped(scope, work).expect("cannot start a thread");
 }
 
 /// The strategy for a fixed sequence of jobs.

@@ -77,7 +77,7 @@ pub struct Session {
 
 impl Session {
     /// Starts the first node of a cluster of this size. `edit` changes its configuration.
-    pub fn start(subject: &Subject, size: u32, edit: impl FnOnce(&mut Json)) -> Result<Session> {
+    pub fn start(subject: &Subject, size: u32, edit: &dyn Fn(&mut Json)) -> Result<Session> {
         let (mode, scratch) = (subject.mode, tempfile::tempdir()?);
         let dir = RunDir::create_unlinked(scratch.path(), 0, || 0)?;
         let scenario = update!(Settings { nodes: size, ..subject.with_default_options() });

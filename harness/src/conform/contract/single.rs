@@ -53,8 +53,8 @@ fn position(lines: &[Json], effect: &str) -> Option<usize> {
 }
 
 impl Bench<'_> {
-    fn start(&self, edit: impl FnOnce(&mut Json)) -> Result<Session> {
-        Session::start(self.subject, self.subject.base.nodes, edit)
+    fn start(&self, edit: impl Fn(&mut Json)) -> Result<Session> {
+        Session::start(self.subject, self.subject.base.nodes, &edit)
     }
 
     fn write(&self, value: u64) -> Json {
@@ -68,7 +68,7 @@ impl Bench<'_> {
             return Ok(None);
         }
         let is_lockstep = self.subject.mode == Mode::Lockstep;
-        let mut session = Session::start(self.subject, 1, |config| {
+        let mut session = Session::start(self.subject, 1, &|config| {
             if is_lockstep {
                 config["lockstep"]["disk"] = disk.into();
             }
