@@ -97,7 +97,6 @@ fn saved_runs_with_observers_assertions_and_test_commands_keep_their_findings() 
 }
 
 #[test]
-#[ignore = "second tier"]
 fn saved_histories_keep_their_verdicts() {
     let scene = released("saved-histories");
     for (args, code, expected) in [

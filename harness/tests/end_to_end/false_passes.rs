@@ -203,7 +203,6 @@ fn an_upstream_bug_is_accepted_for_its_versions_and_counted() {
 }
 
 #[test]
-#[ignore = "second tier"]
 fn evidence_of_an_unknown_form_shows_no_effect() {
     let scene = Scene::new("unknown-evidence");
     scene.whitewater(&format!("run {SHORT} --faults pause --seed 1 --out out")).expect(VALID);

@@ -86,7 +86,6 @@ fn a_hung_follower_is_a_violation_that_names_its_function() {
 }
 
 #[test]
-#[ignore = "second tier"]
 fn a_drawn_kill_does_not_cure_a_hang() {
     let Some(scene) = shelf("kill") else { return };
     let verdict = run(
