@@ -1,8 +1,8 @@
 //! What a run took from its host: the field `host` of `run.json`, and the listing of its files.
 //!
 //! Under ptrace, a run also depends on the environment variables and paths that its programs see,
-//! so a replay restores them. The listing describes the files of a *pack*: a run together with
-//! copies of the files that it used, which replays on another machine.
+//! so a replay restores them. The listing names the files that a run used. A *pack* holds the run
+//! and copies of them, and replays on another machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

@@ -1,9 +1,9 @@
 //! The building blocks of episodes, which are short experiments that force one race on a healthy
 //! cluster (docs/reference/search.md#episodes).
 //!
-//! An episode starts an operation or a recovery, such as an election (the *subject*). It holds the
-//! executing thread at a chosen *point*, and meanwhile runs other operations or a fault (the
-//! *rivals*). This file lists the possible recoveries and rival faults, and names the points that
+//! An episode starts an operation or a recovery, such as an election (the *subject*). At a chosen
+//! *point* it runs other operations or a fault (the *rivals*), and may hold the executing thread
+//! meanwhile. This file lists the possible recoveries and rival faults, and names the points that
 //! are not code locations.
 
 mod log;

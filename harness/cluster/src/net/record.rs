@@ -1,5 +1,5 @@
-//! The records of the message log: one for each message on a link, with its times, its fate (such
-//! as dropped or delayed) and the fault that caused it.
+//! The records of the message log: one for each visible message on a link, with its times, its fate
+//! (such as dropped or delayed) and the fault that caused it.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! The tables `[action.NAME]` of a system file.
 //!
 //! An action is an administrative operation, such as a compaction or a backup, that is injected
-//! like a fault. Its table gives the command or HTTP request, and optionally how to see that it is
-//! done and how to undo it.
+//! like a fault. The client program performs it, unless its table gives a command or HTTP request,
+//! optionally with how to see that it is done and how to undo it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -2,7 +2,7 @@
 //! failures.
 //!
 //! A verdict names the bug that its failure matches. A soak (a long series of runs) counts and
-//! accepts such failures, so that new ones stand out.
+//! accepts such failures, so that new ones stand out. It does not accept a `candidate`.
 
 use serde::{Deserialize, Serialize};
 

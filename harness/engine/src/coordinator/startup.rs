@@ -1,7 +1,8 @@
 //! The first phase of a run: whether the cluster serves, and if not, why.
 //!
-//! The workload and the faults wait for this. A cluster that does not serve in time ends the run
-//! with an error, whose message names the silent node or the disagreement about the leader.
+//! The workload and the faults wait for this, or with an early start only until all nodes answer. A
+//! cluster that does not serve in time ends the run with an error, whose message names the cause,
+//! such as a silent node.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! Decides whether an unanswered client request failed or is indeterminate, where the harness
-//! routes every message: stdio and protocol lockstep.
+//! Tracks client requests and decides their outcomes, where the harness routes every message: stdio
+//! and protocol lockstep.
 //!
 //! A request definitely failed only if it never reached a process. A request that was delivered or
 //! is in flight is indeterminate. A duplicated request is indeterminate even if it was rejected,

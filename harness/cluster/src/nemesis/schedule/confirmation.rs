@@ -4,7 +4,7 @@
 //! In a blockchain such as Bitcoin, a block counts as final once the chain has grown by that depth.
 //! A long partition lets a competing branch reach the depth too, so even a correct system would
 //! revert a final block. This file also decides whether a run's recorded faults stayed within the
-//! limit.
+//! system's promises.
 
 use std::ops::Range;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Translates a Compose file into the text of a system file.
 //!
-//! A Docker Compose project can thus be tested as it is: each service becomes a role (a group of
-//! nodes), and the rest of the harness sees an ordinary system. Ignored keys and other differences
-//! from Compose are reported as notes.
+//! A Docker Compose project can thus be tested as it is: services become roles (groups of nodes),
+//! except the one that hosts the tests, and the rest of the harness sees an ordinary system.
+//! Ignored keys and other differences from Compose are reported as notes.
 
 /// Returns the formatted message as an error unless the condition holds.
 macro_rules! ensure {

@@ -1,9 +1,9 @@
-//! Decides when due faults are skipped.
+//! Decides when due faults are skipped before they are planned.
 //!
 //! A test can request a period without faults through `ANTITHESIS_STOP_FAULTS`. Faults also pause
-//! while a difference between the nodes' states is being confirmed, and while they keep every
-//! operation from succeeding. Single faults are skipped if a restart could hide a hang, or if the
-//! cluster is not ready for an operator action.
+//! while a difference between the nodes' states is being confirmed, and random ones while they keep
+//! every operation from succeeding. A fault that cannot wait is skipped if a restart could hide a
+//! hang, or if the cluster is not ready for an operator action.
 
 use std::time::Duration;
 

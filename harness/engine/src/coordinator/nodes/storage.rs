@@ -2,7 +2,7 @@
 //!
 //! A correct node may abort on an I/O error or a bad checksum. This module remembers which storage
 //! faults have hit each node, so that such an exit is attributed to the fault and not reported as a
-//! crash.
+//! crash. A memory fault is still reported.
 
 use std::collections::BTreeMap;
 

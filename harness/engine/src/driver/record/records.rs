@@ -1,8 +1,8 @@
 //! The records of a run on any backend, its digest, and the handling of write errors.
 //!
-//! Drivers write through `Records`, which feeds both the files and the digest (the hash that
-//! identifies an execution). After the first write error nothing more is recorded, because a file
-//! with a gap is worse than a truncated one, and the run ends as a harness failure.
+//! Drivers write through `Records`, which feeds the files and, in virtual time, the digest (the
+//! hash that identifies an execution). After the first write error nothing more is recorded,
+//! because a file with a gap is worse than a truncated one, and the run ends as a harness failure.
 
 use std::path::Path;
 

@@ -2,8 +2,8 @@
 //!
 //! The loop passes events to the coordinator, executes its actions and fires timers. Protocol
 //! lockstep and the ptrace driver share it, and implement `Driver` for the way in which their nodes
-//! execute. A *turn* is one iteration. Interrupts take effect between turns where possible, so that
-//! a replay can stop at the same place.
+//! execute. A *turn* is an iteration that advances the run. Interrupts take effect between turns
+//! where possible, so that a replay can stop at the same place.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeSet, VecDeque};

@@ -1,7 +1,7 @@
 //! Commits the effects of a step: routes messages, records traces and schedules replies.
 //!
 //! In protocol lockstep, a *step* gives a node its due messages or a wake-up, and its *effects* are
-//! the output with which it answers. Steps run concurrently, but are committed in the order of
+//! the output with which it answers. Steps may run concurrently, but are committed in the order of
 //! virtual time, which keeps the run deterministic. An effect may trigger a kill, which discards
 //! the rest of the step.
 

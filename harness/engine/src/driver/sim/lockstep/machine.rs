@@ -2,7 +2,7 @@
 //!
 //! A *step* gives a node its due messages or a wake-up. No message arrives sooner than the minimum
 //! network latency (the *lookahead*), so the steps within that window cannot affect each other, and
-//! run concurrently.
+//! run concurrently unless a trigger is armed.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;

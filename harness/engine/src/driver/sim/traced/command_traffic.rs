@@ -1,8 +1,8 @@
 //! Reports the traffic between test commands and nodes, with the invocation that it belongs to.
 //!
 //! Test commands are ordinary programs that serve as the workload, and many exit with 0 despite
-//! errors. The coordinator therefore counts one as served only if a node sent it data. Under
-//! ptrace, the environment of the connecting process identifies the invocation.
+//! errors. The coordinator therefore needs evidence that a node served one. Under ptrace, the
+//! environment of the connecting process identifies the invocation.
 
 use cluster::programs::runner::Owner;
 use tracer::{Packet, PacketKind, Side};

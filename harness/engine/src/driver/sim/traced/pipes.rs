@@ -1,4 +1,4 @@
-//! The pipes of nodes that speak Maelstrom's protocol on stdin and stdout, and run under ptrace.
+//! The pipes of nodes that exchange messages over stdin and stdout, and run under ptrace.
 //!
 //! A node reads only while the driver runs the tracer, so a write to it must not block. What does
 //! not fit into the pipe is kept, and retried later in virtual time.

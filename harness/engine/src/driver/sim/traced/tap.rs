@@ -1,8 +1,8 @@
 //! Reassembles TCP streams into messages, for the message log and for triggers.
 //!
 //! The tracer delivers packets, whose boundaries are not those of messages. A fault that waits for
-//! a message type (a *trigger*) needs whole messages, so the streams are split by the framing that
-//! the system file declares.
+//! a message type needs whole messages, so the streams are split by the framing that the system
+//! file declares.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

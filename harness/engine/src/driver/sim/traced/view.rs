@@ -1,8 +1,8 @@
 //! Sets what programs under ptrace see of the host, and records what they have used of it.
 //!
 //! A program's behaviour depends on the host's files, `/proc` and umask. A replay therefore shows
-//! it the recorded host. The list of used files lets a *pack*, a run with copies of those files,
-//! replay on another machine.
+//! it the recorded `/proc` and umask. The list of used files lets a *pack*, a run with copies of
+//! those files, replay on another machine.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt;

@@ -1,8 +1,8 @@
 //! Delivers routed packets to the tracer's hosts, under the TCP faults of their link.
 //!
 //! The router decides whether and when a whole packet arrives. TCP faults act on the byte stream
-//! instead: they deliver a packet in pieces, reset its connection part way, or leave a connection
-//! half-open.
+//! instead: they fragment, throttle or corrupt a packet, reset its connection part way, or leave a
+//! connection half-open.
 
 use std::collections::BTreeMap;
 
