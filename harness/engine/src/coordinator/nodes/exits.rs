@@ -219,41 +219,48 @@ impl Coordinator {
             Some(Culprit::Completed) | None => status.to_string(),
         };
 
-        // A member may exit when it is removed from the cluster.
-        if !is_memory_fault
+        // The system file may list an exit: of a member that is removed, or for a transient error.
+        // With exit code 0, the process has survived whatever panic its log shows.
+        let may_be_listed = !is_memory_fault || status == ExitStatus::Code { code: 0 };
+        if may_be_listed
             && let Some(rejoin) = &mut self.faults.operator.rejoin
             && rejoin.expects_exit(now, &node, status, &log_tail)
         {
             return self.nodes.retire(&node, out);
         }
 
-        if excuse.is_none() && !is_memory_fault {
-            // So may the target of an operator's action, if it exits cleanly.
-            if let ExitStatus::Code { code } = status
-                && (code == 0 || !crash_log::shows_defect(&log_tail))
-                && self.faults.operator.actions.expects_exit(now, &node, code)
-            {
-                return self.nodes.retire(&node, out);
-            }
+        // The target of an operator's action may exit, if it does so cleanly.
+        let is_deliberate = excuse.is_none() && !is_memory_fault;
+        if is_deliberate
+            && let ExitStatus::Code { code } = status
+            && (code == 0 || !crash_log::shows_defect(&log_tail))
+            && self.faults.operator.actions.expects_exit(now, &node, code)
+        {
+            return self.nodes.retire(&node, out);
+        }
 
-            // The system file may call the error transient, and a node that has lost its data may
-            // refuse to rejoin.
-            if self.exits.transient.excuses(&node, incarnation, status, &log_tail)
-                || self.faults.restarts.lost_data.refuses(&node, incarnation, &described, now, out)
-            {
-                return self.restart_after_exit(&node, out);
-            }
+        if may_be_listed
+            && excuse.is_none()
+            && self.exits.transient.excuses(&node, incarnation, status, &log_tail)
+        {
+            return self.restart_after_exit(&node, out);
+        }
 
-            // A container may rely on its restart policy, for example until its dependencies are up.
-            if rule.is_some_and(|it| it.restarts(status, is_startup)) {
-                if is_startup && is_preparing {
-                    if let Workload::Commands(commands) = &mut self.workload {
-                        commands.postpone();
-                    }
-                    self.phase = Phase::Starting { until: now.max(self.startup.until) };
+        // A node that has lost its data may refuse to rejoin.
+        let lost_data = &mut self.faults.restarts.lost_data;
+        if is_deliberate && lost_data.refuses(&node, incarnation, &described, now, out) {
+            return self.restart_after_exit(&node, out);
+        }
+
+        // A container may rely on its restart policy, for example until its dependencies are up.
+        if is_deliberate && rule.is_some_and(|it| it.restarts(status, is_startup)) {
+            if is_startup && is_preparing {
+                if let Workload::Commands(commands) = &mut self.workload {
+                    commands.postpone();
                 }
-                return self.restart_after_exit(&node, out);
+                self.phase = Phase::Starting { until: now.max(self.startup.until) };
             }
+            return self.restart_after_exit(&node, out);
         }
 
         // The node has crashed. If its state is not durable, a restart would look like data loss.
