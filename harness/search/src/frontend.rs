@@ -1,6 +1,6 @@
 //! The interface through which a search reports progress and errors, and builds a system.
 //!
-//! This crate does not print, so the command that calls it supplies the implementation.
+//! The calling command supplies the implementation.
 
 use results::Settings;
 

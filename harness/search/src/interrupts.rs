@@ -1,7 +1,7 @@
 //! Termination signals, and the cancellation of runs.
 //!
 //! The first signal stops the runs gracefully, so that they are still judged. A second one exits at
-//! once, and leaves the nodes to be killed by the *guardian*, the subreaper above them.
+//! once, and leaves the nodes to be killed by the *guardian*, the process that supervises them.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};

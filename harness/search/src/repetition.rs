@@ -1,8 +1,8 @@
 //! Runs variations of a scenario, such as other seeds, to measure how often a failure recurs.
 //!
-//! `replay --variants`, regression tests, shrinking, bug reports and `--base` all use this loop,
-//! and [`Wanted::classify`] to decide whether a run counts as a pass. Each caller derives its own
-//! seeds, on which stored rates depend.
+//! `replay --variants`, regression tests, and the trials of shrinking, bug reports and `--base` all
+//! use this loop, and [`Wanted::classify`] to decide whether a run counts as a pass. Each caller
+//! derives its own seeds, on which stored rates depend.
 
 use judge::signature::Signature;
 use judge::triage::known::Known;

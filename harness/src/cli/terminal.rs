@@ -1,7 +1,6 @@
 //! The terminal frontend of a search: diagnostics and build progress.
 //!
-//! The crate `search` does not print. It reports through the trait `Frontend`, which this module
-//! implements.
+//! The crate `search` reports through the trait `Frontend`, which this module implements.
 
 use std::io::IsTerminal as _;
 use std::sync::Arc;

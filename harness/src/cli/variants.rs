@@ -1,8 +1,8 @@
 //! `whitewater replay --variants` and `--branch`: runs variations of a recorded run.
 //!
-//! A fix changes the schedule, so one passing replay does not show that a bug is gone. `--variants`
-//! therefore measures the failure rate over many similar runs. `--branch` repeats a lockstep run up
-//! to a given time, and continues it with a new seed.
+//! A fix can change the schedule, so one passing replay does not show that a bug is gone.
+//! `--variants` therefore measures the failure rate over many similar runs. `--branch` repeats a
+//! lockstep run up to a given time, and continues it with a new seed.
 
 use std::collections::BTreeSet;
 use std::path::Path;

@@ -1,7 +1,8 @@
 //! Weakens the verdict on a history file if the checker could not see all of its events.
 //!
-//! An operation whose `process` is not an integer is skipped, and could overturn either verdict, so
-//! the result becomes `unknown`. A torn last line or missing invocations are listed as not covered.
+//! An operation whose `process` is neither an integer nor the nemesis is skipped, and could
+//! overturn either verdict, so the result becomes `unknown`. A torn last line or missing
+//! invocations are listed as not covered.
 
 use results::{Check, CheckVerdict};
 

@@ -1,7 +1,7 @@
 //! Judges each cluster that was found in the logs, and combines the findings into one verdict.
 //!
 //! The verdict has one check for each of Raft's invariants, however many clusters there are.
-//! Unusable lines may hide a violation, so they add a check that is `unknown`.
+//! Unusable lines may hide a violation, so all but a few torn ones add a check that is `unknown`.
 
 use std::collections::BTreeMap;
 use std::io;

@@ -1,8 +1,8 @@
 //! `assertions`: the `always` and `unreachable` assertions of nodes, observers and the client
 //! program.
 //!
-//! The system under test reports them itself, as `assert` events or through the Antithesis SDK. The
-//! check is violated if an `always` is false or an `unreachable` is reached.
+//! They are reported as `assert` events or through the Antithesis SDK. The check is violated if an
+//! `always` is false or an `unreachable` is reached.
 
 use cluster::manifest::{Declaration, Manifest};
 use cluster::words::plural;

@@ -4,7 +4,8 @@
 //! One seed proves little, because any change of timing gives another execution. So the scenario is
 //! shrunk while the base lacks the finding. The result then runs on both builds, under fresh seeds
 //! and with its times stretched by several factors; each such pair of runs is a *trial*. A *visit*
-//! ends once the trials are unlikely to blame the change, and a later visit continues them.
+//! ends undecided once its time is up or the trials are unlikely to blame the change, and a later
+//! visit may continue them.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! Repeats a run of the changed build (the *candidate*) on the build before the change (the
 //! *base*), with the same scenario and seed.
 //!
-//! It reads the findings and histories of both runs for [`judge::triage::pair`], which does no I/O,
+//! It reads the findings and histories of both runs for [`judge::triage::pair`], which does no I/O
 //! and decides which findings the base has too.
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,7 +1,8 @@
 //! Decides how many nodes of a scenario are Byzantine, and which ones for each seed.
 //!
-//! These nodes get the fault `lie`, or a twin: a second instance with the same identity. By default
-//! there are as many as the system's fault model tolerates. Clients use the correct nodes.
+//! These nodes get the fault `lie`, or a twin: a second instance with the same identity. With
+//! either, the default is as many as the system's fault model tolerates, and at least one. Clients
+//! use the correct nodes.
 
 use cluster::nemesis::kinds::lie;
 use cluster::nemesis::kinds::twins;

@@ -1,7 +1,7 @@
 //! A validated scenario and its built system, from which runs with any seed can be started.
 //!
-//! Validation and the build happen once, and not for each of a search's many runs. `Prepared` is
-//! the central type of this folder, and the sibling modules add methods to it.
+//! The build happens once, and not for each of a search's many runs. `Prepared` is the central type
+//! of this folder, and the sibling modules add methods to it.
 
 use cluster::host::command::Watch;
 use cluster::manifest::Quirks;

@@ -1,7 +1,7 @@
 //! Starts or resumes a soak, and concludes the interrupted soaks before it.
 //!
 //! A soak that was killed may have found a failure that no exit code has reported. If that soak is
-//! not resumed, it is summarised here, and its failure fails the new soak.
+//! not resumed, it is summarised here, and its failure fails the new soak, except with `--fresh`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

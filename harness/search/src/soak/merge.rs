@@ -1,7 +1,7 @@
 //! Merges the shards of a soak, which ran parts of one plan, into one result.
 //!
 //! The result does not depend on their order. Missing shards and runs are reported, and a run with
-//! several results counts once, with the worst of them.
+//! several results counts once, with its worst decided result if it has any.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash as _, Hasher as _};

@@ -1,8 +1,7 @@
 //! Decides from the final reads of one key whether a write was lost, or the nodes disagree.
 //!
 //! A replica may merely lag, so a final read proves a loss or a divergence only if it was invoked
-//! after the deadline for convergence. A key that is neither confirmed nor violated stays
-//! undecided.
+//! after the deadline for convergence.
 
 use std::collections::{BTreeMap, BTreeSet};
 

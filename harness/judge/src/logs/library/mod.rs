@@ -1,7 +1,7 @@
-//! Collects the standard lines of a Raft library, and sorts them by group and member.
+//! Collects the standard lines of a Raft library, and sorts them by Raft group and member.
 //!
-//! Libraries such as hashicorp/raft log their elections by default, so a product that embeds one
-//! can be checked from its existing logs (`--library`). A group is one Raft group.
+//! Libraries such as hashicorp/raft log their elections by default, so those of a product that
+//! embeds one can be checked from its existing logs (`--library`).
 
 mod doubts;
 mod elections;

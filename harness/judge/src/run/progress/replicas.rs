@@ -1,8 +1,8 @@
 //! The replicas that lag, or cannot be read, in the final comparison.
 //!
 //! After the last heal, each node's own copy of the data is read and compared. Copies that differ
-//! are judged in `run::replicas` and `run::states`. A copy that is late or unreadable shows a lack
-//! of progress, which a crash may explain, so it is listed here as a symptom.
+//! are judged in `run::replicas` and `run::states`. A copy that is late or unreadable may show a
+//! lack of progress, which a crash may explain, so it is listed here as a symptom.
 
 use cluster::manifest::{FinalState, Manifest, StateResults};
 use cluster::words::plural;

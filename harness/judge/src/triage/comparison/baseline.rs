@@ -2,7 +2,8 @@
 //!
 //! A known failure (an entry) is matched run by run, so it can hide a new bug with the same
 //! signature. The soak therefore still fails if the failure is significantly more frequent than its
-//! usual rate (the baseline), is back after it was gone, or occurs at another source line.
+//! usual rate (the baseline), is back after it was gone, or occurs at a source line to which it
+//! cannot have moved.
 
 use std::collections::BTreeSet;
 

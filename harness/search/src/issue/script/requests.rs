@@ -1,7 +1,7 @@
 //! The client requests in a bug report's shell script, and what their replies must be.
 //!
-//! The script has no checker, so it compares replies with those of the recorded run to recognise
-//! the failure.
+//! The script has no checker, so it recognises a wrong reply by comparing it with that of the
+//! recorded run.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! The part of a soak's summary about known failures, which do not fail the soak.
+//! The part of a soak's summary about known failures, which normally do not fail the soak.
 //!
 //! An *entry* describes one known failure: its signature, and optionally its *needs*, the faults
 //! and operations that must precede it. The summary shows what each entry accepted, so that the

@@ -1,5 +1,5 @@
-//! Schedules the runs of [`judge::triage::experiment`], which repeat a failed run without the
-//! faults or operations that are thought to cause its failure (its *needs*).
+//! Schedules the runs of [`judge::triage::experiment`], which repeat a failed run without some of
+//! the faults or operations that are thought to cause its failure (its *needs*).
 //!
 //! If the failure remains, it has another cause. Such runs test whether a known failure hides a new
 //! bug, and split a frequent signature whose shrunk scenario may explain only some of its runs.

@@ -1,4 +1,4 @@
-//! Counts the operations that checks left unexamined after a failure.
+//! Counts the operations that checks left unexamined after a failure that a soak may excuse.
 //!
 //! A check may stop at its first violation. If that is a known failure, the soak can pass although
 //! the rest of the history was not checked. The summary therefore says how much was left, and a run
