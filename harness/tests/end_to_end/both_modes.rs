@@ -52,6 +52,7 @@ fn system(scene: &Scene) -> String {
     let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/fault_observer.py");
     let python = format!(r#""python3", "-IS", {program:?}"#);
     let peers = Vec::from_iter((0..CASES.len()).map(target));
+    let stops = target(CASES.iter().position(|case| case.1 == "restart-graceful").unwrap());
     let text = format!(
         r#"name = "observed"
         command = [{python}, "target"]
@@ -59,7 +60,7 @@ fn system(scene: &Scene) -> String {
         model = {{ family = "none", durable = true, retry_safe = false, peer_delivery = "lossy" }}
         client.http.read = {{ method = "GET", path = "/{{key}}", value = "", missing = [404] }}
         client.http.write = {{ method = "PUT", path = "/{{key}}", body = "{{value}}" }}
-        roles.observer = {{ count = 1, command = [{python}, "observer", "n2", "n3", {}] }}
+        roles.observer = {{ count = 1, command = [{python}, "observer", "n2", "n3", "{stops}", {}] }}
         roles.target = {{ count = {}, clients = false }}
         [roles.supervised]
         count = 2
