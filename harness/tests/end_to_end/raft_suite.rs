@@ -1,6 +1,6 @@
 //! `conform --raft` on the reference node, and on a small Raft that breaks one rule at a time.
 
-use results::exit_code::{USAGE, VALID, VIOLATION};
+use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
 
 use crate::scene::{Scene, report_skip};
 
@@ -12,10 +12,13 @@ fn the_reference_node_passes_every_scenario_that_it_can_reach() {
     let scene = Scene::new("raft-suite");
     let report = scene.whitewater(SUITE).expect(VALID).json();
     let rows = report["rows"].as_array().unwrap();
-    assert_eq!(rows.len(), 24);
+    assert_eq!(rows.len(), 31);
     // Its leader pipelines entries, so it never sends a snapshot of a follower's prefix.
-    let expected =
-        |id: &serde_json::Value| if id == "snapshot-prefix" { "not-offered" } else { "pass" };
+    // Its system file promises nothing under partial partitions.
+    let unoffered = ["snapshot-prefix", "leader-sends-only", "follower-sends-only", "one-link"];
+    let expected = |id: &serde_json::Value| {
+        if unoffered.iter().any(|it| id == it) { "not-offered" } else { "pass" }
+    };
     assert!(rows.iter().all(|row| row["status"] == expected(&row["id"])), "{report}");
     let run = rows[1]["run_dir"].as_str().unwrap();
     scene.whitewater(&format!("replay {run} --out out")).expect(VALID);
@@ -32,6 +35,7 @@ fn each_scenario_catches_its_seeded_bug() {
         ("split-vote", "quorum-one-short", "election-safety"),
         ("vote-restart", "vote-after-term", "election-safety"),
         ("deposed-read", "read-without-quorum", "linearizable"),
+        ("first-read", "read-before-own-commit", "linearizable"),
         ("snapshot-conflict", "snapshot-keeps-conflicting-tail", "liveness"),
         ("membership-overlap", "one-step-membership", "leader-completeness"),
         ("membership-overlap", "membership-before-own-commit", "membership-safety"),
@@ -58,6 +62,31 @@ fn state_lines_reveal_each_further_broken_rule_of_the_paper() {
         return report_skip("it takes minutes; set WHITEWATER_ALL_DEFECTS=1");
     }
     assert_revealed(|flaws| &flaws[1..]);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn progress_under_a_partial_partition_is_demanded_only_if_promised() {
+    const PROMISE: &str = "partial_partitions = true";
+    let scene = Scene::new("raft-suite-promise");
+    let suite = |system: String| {
+        let system = scene.file("s.toml", system);
+        scene.whitewater(&format!("conform {system} --raft --case leader-sends-only --out out"))
+    };
+
+    let raft = include_str!("../../systems/raft.toml");
+    suite(raft.replace("[promises]", &format!("[promises]\n{PROMISE}"))).expect(VALID);
+    if std::process::Command::new("python3").arg("--version").output().is_err() {
+        return report_skip("there is no python3");
+    }
+
+    // The Raft of the paper has no CheckQuorum.
+    scene.file("paper_raft.py", include_str!("../fixtures/paper_raft.py"));
+    let paper = include_str!("../fixtures/paper_raft.toml");
+    let advice = suite(paper.to_owned()).expect(UNKNOWN).words();
+    assert!(advice.contains("`promises.partial_partitions` would demand"), "{advice}");
+    let failure = suite(format!("{paper}promises.{PROMISE}")).expect(VIOLATION).words();
+    assert!(failure.contains("violation (availability)"), "{failure}");
 }
 
 /// Each case passes without a flaw, and fails with the selected flaws of its line.

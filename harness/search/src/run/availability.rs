@@ -56,7 +56,7 @@ pub(super) fn raise_defaults(run: &mut Settings, system: &System, given: &Partia
 
 impl Prepared {
     /// The availability requirements of the run with this seed, if the scenario has `availability`.
-    pub(super) fn availability(&self, seed: u64) -> Option<Terms> {
+    pub fn availability(&self, seed: u64) -> Option<Terms> {
         let terms = terms(&self.scenario, &self.built.system, self.timing())?;
         let promise = self.built.system.promises.partial_partitions.as_ref();
         let partial_partitions = promise.is_some_and(|it| it.holds_with(&self.options(seed)));

@@ -196,6 +196,7 @@ impl Prepared {
         }
         let (own, mut other) = (self.scenario.overrides(), other.overrides());
         (other.byzantine, other.twins) = (own.byzantine.clone(), own.twins);
+        other.availability = own.availability;
         own == other
     }
 

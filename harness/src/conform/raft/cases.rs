@@ -1,11 +1,14 @@
 //! The table of the scenarios of `conform --raft`, such as figure 8 of the Raft paper: the features
 //! that each needs from the system, and the rule of Raft that it tests.
 
+use super::load::{self, Load};
 use super::record::Record;
 use super::script::Script;
 use super::situations::{self, Reached};
-use super::steering;
-use Need::{Compaction, Durability, EarlyStart, Membership, Reordering, Snapshots};
+use super::{progress, steering};
+use Need::{
+    Compaction, Durability, EarlyStart, Membership, Nodes, Reordering, Snapshots, Transfer,
+};
 
 /// An optional capability of a system, or a setting of the runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -14,6 +17,9 @@ pub enum Need {
     Event(&'static str),
     Durability,
     Membership,
+    Transfer,
+    /// A cluster of this size, in place of five nodes.
+    Nodes(u32),
     /// Peer messages may overtake each other.
     Reordering,
     /// Snapshots at this interval.
@@ -24,32 +30,63 @@ pub enum Need {
     EarlyStart,
 }
 
+/// Scripts a scenario. The flag selects the second variation instead of the first.
+#[derive(Clone, Copy)]
+pub enum Steering {
+    Stages(fn(&mut Script, bool)),
+    Load(fn(&mut Load, bool)),
+}
+
 /// A named scenario.
 pub struct Case {
     pub id: &'static str,
     pub title: &'static str,
     pub needs: &'static [Need],
-    /// Scripts the scenario. The flag selects the second variation instead of the first.
-    pub steer: fn(&mut Script, bool),
+    pub steering: Steering,
     pub reached: fn(&Record) -> Reached,
     /// The rule that the scenario tests.
     pub rule: &'static str,
 }
 
+impl Case {
+    /// The size of its cluster, unless that is the usual one.
+    pub fn nodes(&self) -> Option<u32> {
+        self.needs.iter().find_map(|need| match need {
+            Need::Nodes(count) => Some(*count),
+            _ => None,
+        })
+    }
+}
+
 const APPEND: Need = Need::Event("append");
 const VOTE: Need = Need::Event("vote");
 
-/// Each case has a function of its name in [`steering`] and in [`situations`].
+/// A staged case has a function of its name in [`steering`] and in [`situations`], and a case under
+/// load has one in [`load`] and in [`progress`].
 macro_rules! cases {
-    ($($name:ident $id:literal [$($need:expr),*] $title:literal $rule:literal;)*) => {
-        pub const CASES: &[Case] = &[$(Case {
-            id: $id,
-            title: $title,
-            needs: &[Need::Event("leader"), $($need),*],
-            steer: steering::$name,
-            reached: situations::$name,
-            rule: $rule,
-        },)*];
+    (
+        $($name:ident $id:literal [$($need:expr),*] $title:literal $rule:literal;)*
+        @under_load
+        $($loaded:ident $loaded_id:literal [$($loaded_need:expr),*] $loaded_title:literal $loaded_rule:literal;)*
+    ) => {
+        pub const CASES: &[Case] = &[
+            $(Case {
+                id: $id,
+                title: $title,
+                needs: &[Need::Event("leader"), $($need),*],
+                steering: Steering::Stages(steering::$name),
+                reached: situations::$name,
+                rule: $rule,
+            },)*
+            $(Case {
+                id: $loaded_id,
+                title: $loaded_title,
+                needs: &[Need::Event("leader"), $($loaded_need),*],
+                steering: Steering::Load(load::$loaded),
+                reached: progress::$loaded,
+                rule: $loaded_rule,
+            },)*
+        ];
     };
 }
 
@@ -102,4 +139,20 @@ cases! {
         "The snapshot's last index and term stand in for an empty log, for candidates and voters (Raft paper, 7).";
     snapshot_serves "snapshot-serves" [APPEND, Snapshots(1)] "a node serves from an installed snapshot"
         "An installed snapshot is durable, and replaces the state machine (Raft paper, figure 13).";
+    first_read "first-read" [Need::Event("commit")] "a new leader receives a read before its first commit"
+        "A leader commits an entry of its own term before it serves a read (Raft paper, 8).";
+
+    @under_load
+    leader_sends_only "leader-sends-only" [] "a leader can send, but receives nothing"
+        "A leader steps down if no majority answers it within an election timeout (Raft dissertation, 6.2).";
+    follower_sends_only "follower-sends-only" [] "a follower can send, but receives nothing"
+        "With PreVote, a node raises its term only after a majority agrees (Raft dissertation, 9.6).";
+    one_link "one-link" [] "the link between the leader and one follower fails"
+        "A node that hears from a leader grants no vote within the minimum election timeout (Raft dissertation, 4.2.3).";
+    absent_successor "absent-successor" [Transfer] "leadership is transferred to an isolated node"
+        "A leader aborts a transfer after about an election timeout, and accepts requests again (Raft dissertation, 3.10).";
+    full_pipeline "full-pipeline" [] "a follower's replies are late or lost under a high load"
+        "A leader that pipelines its entries retries them if their replies time out (Raft dissertation, 10.2.2).";
+    nine_nodes "nine-nodes" [Nodes(9)] "five of nine nodes lose their leader"
+        "Any majority can elect a leader and commit entries (Raft paper, 2).";
 }

@@ -1,9 +1,12 @@
 //! `whitewater conform --raft`: steers a cluster into Raft's hard cases (docs/start/your-raft.md#raft-suite).
 //!
 //! [`steering`] scripts each of the [`cases`], and [`situations`] decides whether a run reached it.
+//! [`load`] and [`progress`] do the same for the cases about progress during a fault.
 //! The ordinary judge decides whether the system behaved correctly.
 
 mod cases;
+mod load;
+mod progress;
 mod record;
 mod script;
 mod situations;
@@ -17,17 +20,19 @@ use std::time::Duration;
 use anyhow::bail;
 use cluster::nemesis::schedule::heuristics::Heuristic;
 use cluster::system::System;
+use cluster::system::options::Draws;
 use protocol::NodeId;
 use protocol::trace::TraceKind;
 use results::scenario::Mode;
 use results::{CheckVerdict, Overall, PartialSettings, RunDir, RunVerdict};
 use search::frontend::usage;
 use search::launcher::Unwatched;
-use search::run::{self, Backend, Prepared, RunResult};
+use search::run::{self, Backend, Prepared, RunResult, UsageError};
 use serde_json::json;
 
 use super::{Request, Row, Status};
-use cases::{CASES, Case, Need};
+use cases::{CASES, Case, Need, Steering};
+use load::Load;
 use record::Record;
 use script::{Script, Terms};
 use situations::Outcome;
@@ -70,7 +75,13 @@ pub fn check(request: &Request, ids: &[String]) -> anyhow::Result<Vec<Row>> {
                 row(case, Status::NotReached, "interrupted".into(), None)
             }
             Some(need) => row(case, Status::NotOffered, format!("needs {need}"), None),
-            None => suite.attempts(case)?,
+            None => match suite.attempts(case) {
+                // The system has started with five nodes, but its file may allow no other size.
+                Err(error) if case.nodes().is_some() && error.is::<UsageError>() => {
+                    row(case, Status::NotReached, error.to_string(), None)
+                }
+                result => result?,
+            },
         });
     }
     Ok(rows)
@@ -143,7 +154,10 @@ impl<'a> Suite<'a> {
             Need::Membership => {
                 (self.prepared.offers("membership"), "the feature `membership`".to_owned())
             }
-            Need::Compaction(_) | Need::EarlyStart => return None,
+            Need::Transfer => {
+                (self.prepared.offers("transfer"), "the feature `transfer`".to_owned())
+            }
+            Need::Compaction(_) | Need::EarlyStart | Need::Nodes(_) => return None,
             Need::Reordering => (self.may_reorder, "the fault `reorder-all`".to_owned()),
             Need::Snapshots(_) => {
                 (self.has_snapshots(), format!("the option `{SNAPSHOT_ENTRIES}`"))
@@ -160,9 +174,42 @@ impl<'a> Suite<'a> {
         Script::new(self.nodes.clone(), self.terms, attempt).of_group(self.group.clone())
     }
 
-    fn scenario(&self, case: &Case, attempt: u64) -> PartialSettings {
-        let mut script = self.script(attempt);
-        (case.steer)(&mut script, attempt % 2 == 1);
+    fn scenario(&self, case: &Case, attempt: u64) -> Result<PartialSettings, UsageError> {
+        let is_second = attempt % 2 == 1;
+        match case.steering {
+            Steering::Stages(steer) => {
+                let mut script = self.script(attempt);
+                steer(&mut script, is_second);
+                Ok(self.staged(case, script))
+            }
+            Steering::Load(steer) => {
+                // As in the staged cases, options keep their defaults.
+                let options = self.prepared.nodes_options();
+                let base = update!(PartialSettings {
+                    nodes: case.nodes().or(self.base.nodes),
+                    options: options.settle(&self.base.options, 0, Draws::Nothing),
+                    ..self.base.clone()
+                });
+
+                let mut load = self.load(&base)?;
+                steer(&mut load, is_second);
+                Ok(load.finish(base))
+            }
+        }
+    }
+
+    fn load(&self, base: &PartialSettings) -> Result<Load, UsageError> {
+        let settings = update!(PartialSettings { availability: Some(true), ..base.clone() });
+        let settings = run::resolve(settings).map_err(usage)?;
+        let nodes = self.system.nodes(settings.nodes);
+
+        let prepared = self.prepared.for_scenario(settings)?;
+        let terms = prepared.availability(0).expect("the scenario has `availability`");
+        let timeout = Duration::from_millis(self.terms.timing.election_timeout_ms_max);
+        Ok(Load::new(nodes, timeout, terms))
+    }
+
+    fn staged(&self, case: &Case, script: Script) -> PartialSettings {
         let mut scenario = script.finish(self.base.clone());
         if case.needs.contains(&Need::EarlyStart) {
             scenario
@@ -192,6 +239,7 @@ impl<'a> Suite<'a> {
         let seed = scenario.seed.unwrap_or_default().wrapping_add(attempt);
         let scenario = run::resolve(update!(PartialSettings { seed: Some(seed), ..scenario }))
             .map_err(usage)?;
+        let nodes = self.system.nodes(scenario.nodes);
         let prepared = self.prepared.for_scenario(scenario)?;
         let finished =
             runtime.block_on(prepared.run(seed, out, interrupts.receiver(seed), &mut Unwatched))?;
@@ -206,14 +254,16 @@ impl<'a> Suite<'a> {
         {
             bail!("{}: {} ({})", failure.during, failure.reason, dir.path().display());
         }
-        Ok(Attempt { record: Record::read(&dir, &self.nodes, self.group.as_ref())?, dir, verdict })
+        Ok(Attempt { record: Record::read(&dir, &nodes, self.group.as_ref())?, dir, verdict })
     }
 
     /// Runs both variations, and further seeds until one run is conclusive.
     fn attempts(&self, case: &Case) -> anyhow::Result<Row> {
-        let (least, most) = match self.prepared.backend() {
-            Backend::ProtocolLockstep => (4, 16),
-            _ => (2, 8),
+        let (least, most) = match (case.steering, self.prepared.backend()) {
+            // Such a run is long, and its one fault rarely misses.
+            (Steering::Load(_), _) => (2, 4),
+            (Steering::Stages(_), Backend::ProtocolLockstep) => (4, 16),
+            (Steering::Stages(_), _) => (2, 8),
         };
 
         let (mut held, mut avoided, mut undecided, mut missed) = (None, None, None, None);
@@ -227,7 +277,7 @@ impl<'a> Suite<'a> {
             }
 
             let Attempt { dir, verdict, record } =
-                self.run(self.scenario(case, stalled.unwrap_or(attempt)), attempt)?;
+                self.run(self.scenario(case, stalled.unwrap_or(attempt))?, attempt)?;
             let row = |status, detail| row(case, status, detail, Some(&dir));
             let stall = situations::stall(&record, self.terms.patience);
             match (

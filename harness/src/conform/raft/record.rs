@@ -63,6 +63,9 @@ pub struct Record {
     pub history: Vec<Operation>,
     /// Whether the option `pre_vote` is on.
     pub has_pre_vote_option: bool,
+    /// Whether the check `availability` demanded progress under partial partitions.
+    pub promises_partial_partitions: bool,
+    pub election_timeout_ns: u64,
 }
 
 impl Record {
@@ -105,6 +108,11 @@ impl Record {
             faults: read_fault_log(&run.faults())?.records,
             history: read_json_log(&run.history(), "operation")?.records,
             has_pre_vote_option: options.get("pre_vote").is_some_and(|it| *it == true || *it == 1),
+            promises_partial_partitions: manifest
+                .internal
+                .availability
+                .is_some_and(|terms| terms.partial_partitions),
+            election_timeout_ns: manifest.election_timeout_ms_max() * 1_000_000,
         })
     }
 

@@ -14,7 +14,7 @@ use results::fault_group::Group;
 use results::link::Link;
 use results::{FaultEvent, FaultOp};
 
-use super::record::{Period, Record, View, conflict, replay};
+use super::record::{Operation, Period, Record, View, conflict, replay};
 use super::script::{ALL, EXPECTATIONS, LATENCY, Node};
 
 /// A node that installs one snapshot `LOOP_INSTALLS` times, spread over `LOOP_NS`, is livelocked:
@@ -35,7 +35,7 @@ pub struct Situation {
 /// The result of the expectations that the ordinary checks do not cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The implementation's design avoids the decisive step.
+    /// The implementation's design avoids the decisive step, or it promises nothing about it.
     Avoided,
     Held,
     Violated,
@@ -43,7 +43,7 @@ pub enum Outcome {
     Stalled,
 }
 
-fn reached(evidence: String) -> Reached {
+pub fn reached(evidence: String) -> Reached {
     violated_if(false, evidence)
 }
 
@@ -54,7 +54,7 @@ fn violated_if(is_violation: bool, evidence: String) -> Reached {
     })
 }
 
-fn require(holds: bool, otherwise: &'static str) -> Result<(), &'static str> {
+pub fn require(holds: bool, otherwise: &'static str) -> Result<(), &'static str> {
     holds.then_some(()).ok_or(otherwise)
 }
 
@@ -622,5 +622,21 @@ pub fn snapshot_serves(record: &Record) -> Reached {
     reached(format!(
         "{} served a read from the snapshot that it had installed at index {index}",
         record.id(5)
+    ))
+}
+
+pub fn first_read(record: &Record) -> Reached {
+    let period = record.mark(0)?;
+    let is_read = |it: &&Operation| it.phase == "invoke" && it.f == "read";
+    let asked = record.history.iter().find(is_read).ok_or("no read was sent")?.time;
+    let Head { node, term, .. } = record.leading(2, asked).ok_or("no new leader got the read")?;
+    let (known, committed) = (record.at(2, asked).commit, record.at(1, asked).commit);
+    require(known < committed, "the new leader already knew of the last commit")?;
+
+    // A client must retry anyway, so Raft promises no answer.
+    let is_served = record.served("read", &period).next().is_some();
+    let result = if is_served { "it was served" } else { "it was not served" };
+    reached(format!(
+        "{node} got a read in term {term} while it knew of {known} of {committed} committed entries, and {result}"
     ))
 }

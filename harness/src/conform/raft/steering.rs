@@ -476,3 +476,19 @@ pub fn snapshot_serves(script: &mut Script, restarts: bool) {
     script.hold(only(&[5, 2, 3]), 1.0);
     script.mark();
 }
+
+pub fn first_read(script: &mut Script, also_writes: bool) {
+    // Node 1 acknowledges a write. Its followers have the entry, but never learn of the commit.
+    script.establish(1);
+    script.write(1, 1);
+    script.hold_until(star(1, &[2, 3]), 1.0, script.event(1, "commit", json!({})));
+    script.hold(only(&[1]), 0.1);
+
+    script.elect(2, &[3, 4]);
+    script.read(2, 0);
+    if also_writes {
+        script.write_key(2, FRESH_KEY);
+    }
+    script.hold(star(2, &[3, 4]), 1.0);
+    script.mark();
+}

@@ -1,0 +1,128 @@
+//! Decides from a run's records whether it reached the situation of a case of `load`, and describes
+//! the progress that the cluster made.
+//!
+//! The check `availability` judges that progress. Raft itself promises none under a partition that
+//! is one-way or not transitive, so without the system's own promise such a case only reports.
+
+use protocol::NodeId;
+use results::link::Link;
+use results::{FaultEvent, FaultOp};
+
+use super::record::{Operation, Period, Record};
+use super::script::MARKS;
+use super::situations::{Outcome, Reached, Situation, reached, require};
+
+/// More operations than this fill the window of appends of common libraries.
+const PIPELINE_MIN: usize = 300;
+
+/// The decisive fault of a run.
+struct Fault<'a> {
+    period: Period,
+    links: Vec<Link>,
+    /// The leader of the highest term when the fault began.
+    leader: &'a NodeId,
+}
+
+impl<'a> Fault<'a> {
+    fn of(record: &'a Record) -> Result<Fault<'a>, &'static str> {
+        let period = record.mark(0)?;
+        let leaders = record.leaders().filter(|head| record.leads_at(head, *period.start()));
+        let leader = leaders.max_by_key(|head| head.term).ok_or("no node led before the fault")?;
+
+        let links = injection(record, 0).and_then(|event| event.link_params().links);
+        let links = links.iter().flatten().filter_map(|link| Link::parse(link)).collect();
+        Ok(Fault { period, links, leader: &leader.node })
+    }
+
+    /// The number of nodes whose messages to the leader it affects.
+    fn links_to_leader(&self) -> usize {
+        self.links.iter().filter(|link| link.to == *self.leader).count()
+    }
+
+    /// The operations that succeeded during it.
+    fn successes<'r>(&self, record: &'r Record) -> impl Iterator<Item = &'r Operation> {
+        let period = self.period.clone();
+        record.history.iter().filter(move |it| it.phase == "ok" && period.contains(&it.time))
+    }
+
+    fn describe_progress(&self, record: &Record) -> String {
+        let (start, end) = (*self.period.start(), *self.period.end());
+        let (mut longest, mut last) = (0, start);
+        // A leader may serve reads while it refuses writes.
+        let writes = self.successes(record).filter(|operation| operation.f != "read");
+        for time in writes.map(|write| write.time).chain([end]) {
+            longest = longest.max(time - last);
+            last = time;
+        }
+
+        let timeouts = |ns: i64| ns as f64 / record.election_timeout_ns as f64;
+        format!(
+            "the longest gap between writes was {:.1} of {:.0} election timeouts",
+            timeouts(longest),
+            timeouts(end - start)
+        )
+    }
+}
+
+fn injection(record: &Record, nth: u32) -> Option<&FaultEvent> {
+    let id = u64::from(MARKS + nth);
+    record.faults.iter().find(|event| event.id == id && event.op == FaultOp::Inject)
+}
+
+fn under_partial_partition(record: &Record, fault: &Fault<'_>, what: String) -> Reached {
+    let evidence = format!("{what}, {}", fault.describe_progress(record));
+    if record.promises_partial_partitions {
+        return reached(evidence);
+    }
+
+    let evidence = format!("{evidence}; `promises.partial_partitions` would demand progress");
+    Ok(Situation { evidence, outcome: Outcome::Avoided })
+}
+
+pub fn leader_sends_only(record: &Record) -> Reached {
+    let fault = Fault::of(record)?;
+    require(fault.links_to_leader() == fault.links.len(), "the fault missed the leader")?;
+    let what = format!("while the leader {} received nothing", fault.leader);
+    under_partial_partition(record, &fault, what)
+}
+
+pub fn follower_sends_only(record: &Record) -> Reached {
+    let fault = Fault::of(record)?;
+    let follower = fault.links.first().map(|link| &link.to).filter(|node| *node != fault.leader);
+    let what = format!("while {} received nothing", follower.ok_or("the fault hit the leader")?);
+    under_partial_partition(record, &fault, what)
+}
+
+pub fn one_link(record: &Record) -> Reached {
+    let fault = Fault::of(record)?;
+    require(fault.links_to_leader() == 1, "the link was not one of the leader's")?;
+    let what = format!("while the leader {} could not reach one follower", fault.leader);
+    under_partial_partition(record, &fault, what)
+}
+
+pub fn absent_successor(record: &Record) -> Reached {
+    let fault = Fault::of(record)?;
+    let successor = injection(record, 1).and_then(|event| event.targets.first());
+    let successor = successor.ok_or("no transfer was requested")?;
+    let cut_off = fault.links.iter().filter(|link| link.to == *successor).count();
+    let is_absent = cut_off + 1 == record.nodes.len() && successor != fault.leader;
+    require(is_absent, "the successor was not an isolated follower")?;
+
+    let progress = fault.describe_progress(record);
+    reached(format!("after {} was asked to hand over to {successor}, {progress}", fault.leader))
+}
+
+pub fn nine_nodes(record: &Record) -> Reached {
+    let fault = Fault::of(record)?;
+    require(fault.links_to_leader() == 5, "the leader was not in the minority")?;
+    let progress = fault.describe_progress(record);
+    reached(format!("with {} and three others cut off, {progress}", fault.leader))
+}
+
+pub fn full_pipeline(record: &Record) -> Reached {
+    let fault = Fault::of(record)?;
+    require(fault.links_to_leader() == 1, "the fault missed the replies to the leader")?;
+    let count = fault.successes(record).count();
+    require(count >= PIPELINE_MIN, "too few operations succeeded to fill a window of appends")?;
+    reached(format!("{count} operations succeeded while one follower's replies were late or lost"))
+}
