@@ -227,7 +227,7 @@ impl Tally {
         }
     }
 
-    /// The number of undecided runs that [`Ineffective`] exempts from `--max-undecided`.
+    /// The number of undecided runs that `Ineffective` exempts from `--max-undecided`.
     pub fn ineffective_runs(&self) -> u64 {
         self.cells.iter().flat_map(|cell| cell.ineffective.values()).map(Ineffective::exempt).sum()
     }

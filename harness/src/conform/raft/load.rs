@@ -67,7 +67,7 @@ impl Load {
             at: Span(at),
             lasts: Some(Span(lasts)),
             targets: targets.iter().map(|node| self.id(*node)).collect(),
-            roles: update!(Roles { leader: Some(self.id(LEADER)), ..Roles::default() }),
+            roles: Roles { leader: Some(self.id(LEADER)), node: None },
             params: params.as_object().cloned().unwrap_or_default(),
             ..ScriptedFault::default()
         }));
