@@ -7,7 +7,8 @@ use super::script::Script;
 use super::situations::{self, Reached};
 use super::{progress, steering};
 use Need::{
-    Compaction, Durability, EarlyStart, Membership, Nodes, Reordering, Snapshots, Transfer,
+    Compaction, Durability, EarlyStart, Membership, Nodes, Reordering, Snapshots, Tolerance,
+    Transfer,
 };
 
 /// An optional capability of a system, or a setting of the runs.
@@ -18,7 +19,9 @@ pub enum Need {
     Durability,
     Membership,
     Transfer,
-    /// A cluster of this size, in place of five nodes.
+    /// The system claims to serve without one of its nodes.
+    Tolerance,
+    /// One Raft group of this size, in place of five nodes, which tolerates the loss of a minority.
     Nodes(u32),
     /// Peer messages may overtake each other.
     Reordering,
@@ -143,15 +146,15 @@ cases! {
         "A leader commits an entry of its own term before it serves a read (Raft paper, 8).";
 
     @under_load
-    leader_sends_only "leader-sends-only" [] "a leader can send, but receives nothing"
+    leader_sends_only "leader-sends-only" [Tolerance] "a leader can send, but receives nothing"
         "A leader steps down if no majority answers it within an election timeout (Raft dissertation, 6.2).";
-    follower_sends_only "follower-sends-only" [] "a follower can send, but receives nothing"
+    follower_sends_only "follower-sends-only" [Tolerance] "a follower can send, but receives nothing"
         "With PreVote, a node raises its term only after a majority agrees (Raft dissertation, 9.6).";
-    one_link "one-link" [] "the link between the leader and one follower fails"
+    one_link "one-link" [Tolerance] "the link between the leader and one follower fails"
         "A node that hears from a leader grants no vote within the minimum election timeout (Raft dissertation, 4.2.3).";
-    absent_successor "absent-successor" [Transfer] "leadership is transferred to an isolated node"
+    absent_successor "absent-successor" [Tolerance, Transfer] "leadership is transferred to an isolated node"
         "A leader aborts a transfer after about an election timeout, and accepts requests again (Raft dissertation, 3.10).";
-    full_pipeline "full-pipeline" [] "a follower's replies are late or lost under a high load"
+    full_pipeline "full-pipeline" [] "a follower's replies are late under a high load"
         "A leader that pipelines its entries retries them if their replies time out (Raft dissertation, 10.2.2).";
     nine_nodes "nine-nodes" [Nodes(9)] "five of nine nodes lose their leader"
         "Any majority can elect a leader and commit entries (Raft paper, 2).";

@@ -157,13 +157,13 @@ pub fn nine_nodes(load: &mut Load, resets: bool) {
     load.separate(&minority, &load.others(&minority), resets);
 }
 
-pub fn full_pipeline(load: &mut Load, loses_replies: bool) {
+pub fn full_pipeline(load: &mut Load, blocks_replies: bool) {
     (load.rate, load.demands_progress) = (HIGH_RATE, false);
-    (load.start, load.length) = (load.election_timeout, Duration::from_secs(2));
+    (load.start, load.length) = (load.election_timeout, Duration::from_secs(3));
 
     let links = load.links(&[FOLLOWER], &[LEADER]);
-    if loses_replies {
-        load.sever("partition-one-way", &[FOLLOWER], links, true);
+    if blocks_replies {
+        load.sever("partition-one-way", &[FOLLOWER], links, false);
     } else {
         let by = Span(load.election_timeout / 3);
         let params =

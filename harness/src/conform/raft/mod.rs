@@ -19,8 +19,8 @@ use std::time::Duration;
 
 use anyhow::bail;
 use cluster::nemesis::schedule::heuristics::Heuristic;
-use cluster::system::System;
 use cluster::system::options::Draws;
+use cluster::system::{System, model};
 use protocol::NodeId;
 use protocol::trace::TraceKind;
 use results::scenario::Mode;
@@ -76,8 +76,14 @@ pub fn check(request: &Request, ids: &[String]) -> anyhow::Result<Vec<Row>> {
             }
             Some(need) => row(case, Status::NotOffered, format!("needs {need}"), None),
             None => match suite.attempts(case) {
-                // The system has started with five nodes, but its file may allow no other size.
-                Err(error) if case.nodes().is_some() && error.is::<UsageError>() => {
+                // The system has served, but its file or the flags may exclude this kind of run.
+                Err(error)
+                    if matches!(case.steering, Steering::Load(_)) && error.is::<UsageError>() =>
+                {
+                    row(case, Status::NotOffered, error.to_string(), None)
+                }
+                // A host that is too small for this cluster must not discard the other rows.
+                Err(error) if case.nodes().is_some() => {
                     row(case, Status::NotReached, error.to_string(), None)
                 }
                 result => result?,
@@ -154,16 +160,34 @@ impl<'a> Suite<'a> {
             Need::Membership => {
                 (self.prepared.offers("membership"), "the feature `membership`".to_owned())
             }
-            Need::Transfer => {
-                (self.prepared.offers("transfer"), "the feature `transfer`".to_owned())
+            // Only `status` tells the harness where to send the request.
+            Need::Transfer => (
+                self.prepared.offers("transfer") && self.prepared.offers("status"),
+                "the features `transfer` and `status`".to_owned(),
+            ),
+            Need::Tolerance => (
+                self.tolerates(self.nodes.len() as u32) > 0,
+                "`model.tolerates` above 0".to_owned(),
+            ),
+            Need::Nodes(count) => {
+                let is_one_group = self.group.is_none() && self.system.roles.is_empty();
+                let minority = count / 2;
+                (
+                    is_one_group && self.tolerates(count) >= minority,
+                    format!("one group without roles that tolerates {minority} failures"),
+                )
             }
-            Need::Compaction(_) | Need::EarlyStart | Need::Nodes(_) => return None,
+            Need::Compaction(_) | Need::EarlyStart => return None,
             Need::Reordering => (self.may_reorder, "the fault `reorder-all`".to_owned()),
             Need::Snapshots(_) => {
                 (self.has_snapshots(), format!("the option `{SNAPSHOT_ENTRIES}`"))
             }
         };
         (!has).then_some(what)
+    }
+
+    fn tolerates(&self, nodes: u32) -> u32 {
+        model::tolerated(&self.system.model, nodes).unwrap_or(0)
     }
 
     fn has_snapshots(&self) -> bool {
@@ -279,6 +303,13 @@ impl<'a> Suite<'a> {
             let Attempt { dir, verdict, record } =
                 self.run(self.scenario(case, stalled.unwrap_or(attempt))?, attempt)?;
             let row = |status, detail| row(case, status, detail, Some(&dir));
+
+            // With a fixed number of replicas, a minority of the nodes may be a majority of those.
+            let spare = record.nodes.iter().find(|node| record.of(node).next().is_none());
+            if let (Some(_), Some(node)) = (case.nodes(), spare) {
+                return Ok(row(Status::NotOffered, format!("needs a replica on {node}")));
+            }
+
             let stall = situations::stall(&record, self.terms.patience);
             match (
                 stall.map_or_else(|| (case.reached)(&record), Ok),

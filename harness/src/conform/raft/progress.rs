@@ -8,11 +8,11 @@ use protocol::NodeId;
 use results::link::Link;
 use results::{FaultEvent, FaultOp};
 
-use super::record::{Operation, Period, Record};
+use super::record::{Period, Record};
 use super::script::MARKS;
 use super::situations::{Outcome, Reached, Situation, reached, require};
 
-/// More operations than this fill the window of appends of common libraries.
+/// This many writes fill the window of appends of common libraries.
 const PIPELINE_MIN: usize = 300;
 
 /// The decisive fault of a run.
@@ -39,18 +39,16 @@ impl<'a> Fault<'a> {
         self.links.iter().filter(|link| link.to == *self.leader).count()
     }
 
-    /// The operations that succeeded during it.
-    fn successes<'r>(&self, record: &'r Record) -> impl Iterator<Item = &'r Operation> {
-        let period = self.period.clone();
-        record.history.iter().filter(move |it| it.phase == "ok" && period.contains(&it.time))
+    /// The times at which writes succeeded during it. A leader may serve reads while it refuses those.
+    fn writes(&self, record: &Record) -> Vec<i64> {
+        let writes = record.history.iter().filter(|it| it.phase == "ok" && it.f != "read");
+        writes.map(|write| write.time).filter(|time| self.period.contains(time)).collect()
     }
 
     fn describe_progress(&self, record: &Record) -> String {
         let (start, end) = (*self.period.start(), *self.period.end());
         let (mut longest, mut last) = (0, start);
-        // A leader may serve reads while it refuses writes.
-        let writes = self.successes(record).filter(|operation| operation.f != "read");
-        for time in writes.map(|write| write.time).chain([end]) {
+        for time in self.writes(record).into_iter().chain([end]) {
             longest = longest.max(time - last);
             last = time;
         }
@@ -107,9 +105,10 @@ pub fn absent_successor(record: &Record) -> Reached {
     let cut_off = fault.links.iter().filter(|link| link.to == *successor).count();
     let is_absent = cut_off + 1 == record.nodes.len() && successor != fault.leader;
     require(is_absent, "the successor was not an isolated follower")?;
+    require(record.mark(2).is_ok(), "a later transfer to a connected node had no effect either")?;
 
     let progress = fault.describe_progress(record);
-    reached(format!("after {} was asked to hand over to {successor}, {progress}", fault.leader))
+    reached(format!("after a request for a transfer to {successor}, {progress}"))
 }
 
 pub fn nine_nodes(record: &Record) -> Reached {
@@ -122,7 +121,7 @@ pub fn nine_nodes(record: &Record) -> Reached {
 pub fn full_pipeline(record: &Record) -> Reached {
     let fault = Fault::of(record)?;
     require(fault.links_to_leader() == 1, "the fault missed the replies to the leader")?;
-    let count = fault.successes(record).count();
-    require(count >= PIPELINE_MIN, "too few operations succeeded to fill a window of appends")?;
-    reached(format!("{count} operations succeeded while one follower's replies were late or lost"))
+    let count = fault.writes(record).len();
+    require(count >= PIPELINE_MIN, "too few writes succeeded to fill a window of appends")?;
+    reached(format!("{count} writes succeeded while one follower's replies were late"))
 }

@@ -633,6 +633,10 @@ pub fn first_read(record: &Record) -> Reached {
     let (known, committed) = (record.at(2, asked).commit, record.at(1, asked).commit);
     require(known < committed, "the new leader already knew of the last commit")?;
 
+    // A read may miss a write whose outcome is unknown.
+    let last_write = record.history.iter().rfind(|it| it.f == "write" && it.time < asked);
+    require(last_write.is_some_and(|it| it.phase == "ok"), "the last write was not acknowledged")?;
+
     // A client must retry anyway, so Raft promises no answer.
     let is_served = record.served("read", &period).next().is_some();
     let result = if is_served { "it was served" } else { "it was not served" };
