@@ -24,9 +24,6 @@ const FOLLOWER: Node = 2;
 const RATE: f64 = 20.0;
 const HIGH_RATE: f64 = 400.0;
 
-/// The election timeouts for which a fault lasts if the case only reports what it saw.
-const OBSERVED_TIMEOUTS: u32 = 8;
-
 /// A scenario under construction.
 pub struct Load {
     nodes: Vec<NodeId>,
@@ -101,9 +98,10 @@ impl Load {
     /// Prepares for a partition that is one-way or not transitive.
     fn demand_only_if_promised(&mut self) {
         if !self.promises_partial_partitions {
+            // A mere report needs only the time for a few elections.
             self.demands_progress = false;
             self.start = self.election_timeout;
-            self.length = OBSERVED_TIMEOUTS * self.election_timeout;
+            self.length /= 4;
         }
     }
 
