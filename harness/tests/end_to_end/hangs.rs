@@ -86,6 +86,7 @@ fn a_hung_follower_is_a_violation_that_names_its_function() {
 }
 
 #[test]
+#[ignore = "second tier"]
 fn a_drawn_kill_does_not_cure_a_hang() {
     let Some(scene) = shelf("kill") else { return };
     let verdict = run(
@@ -172,7 +173,6 @@ fn time_passes_beside_a_goroutine_that_allocates_while_it_polls() {
 }
 
 #[test]
-#[ignore = "second tier"]
 fn a_long_operation_timeout_does_not_hide_a_hang() {
     let Some(scene) = shelf("timeout") else { return };
     let without_local_reads = SYSTEM.replace("local_read =", "# local_read =");
