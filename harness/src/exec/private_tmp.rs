@@ -1,5 +1,5 @@
 //! Notices changes to the private `/tmp` of a command under `whitewater exec`. That directory is
-//! discarded at the end, so the user is told about output that would silently be lost.
+//! discarded at the end, so a warning names output that would silently be lost.
 //!
 //! It begins with a link or a mount point for each entry of the real `/tmp`.
 

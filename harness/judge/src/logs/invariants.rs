@@ -1,6 +1,6 @@
 //! Checks Raft's invariants on the states that the nodes of one cluster printed to their logs.
 //!
-//! The checker is the one that judges a run's traces. It is told which events the lines can show,
+//! The checker is the one that judges a run's traces. It gets the events that the lines can show,
 //! and whether lines or nodes are missing, so that it does not take absent evidence for a
 //! violation.
 

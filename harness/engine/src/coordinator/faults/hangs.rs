@@ -1,6 +1,6 @@
 //! Keeps the nemesis from causing a false hang, and from hiding a real one.
 //!
-//! A timeout during a fault is no evidence, so the failure detector is told which nodes the active
+//! A timeout during a fault is no evidence, so the failure detector must know which nodes the active
 //! faults may silence. And a restart would cure a deadlock before it is proven, so random faults that
 //! can restart a process wait while some node may hang. Scripted faults never wait.
 

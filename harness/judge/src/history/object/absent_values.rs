@@ -1,7 +1,7 @@
 //! Sentinel results that stand for an absent value, such as `:empty` or `"not-found"`.
 //!
 //! Other tools' histories may have them where the models expect null. Taken literally, such a
-//! result would look like a read of a value that nobody wrote.
+//! result would look like a garbage read.
 
 use std::collections::HashSet;
 

@@ -83,7 +83,7 @@ fn conclude(Report { otherwise, symptoms }: Report) -> Checked {
     let consequences = explained.iter().filter(|symptom| symptom.is_proven);
     found.all.extend(proven.iter().chain(consequences).map(Symptom::finding));
 
-    // Whoever accepts these findings must learn that they may hide others.
+    // A known failure may mask others, so record what was not examined.
     for symptom in proven.iter().chain(&explained) {
         found.examined = found.examined.and(symptom.examined.clone());
     }

@@ -1,5 +1,5 @@
 //! What follows from the failure detector's records: which node to probe, which one a restart must
-//! not cure yet, which request to retry after the last heal, and what the judge is told.
+//! not cure yet, which request to retry after the last heal, and the evidence for the judge.
 
 use cluster::manifest::Silence;
 use protocol::NodeId;
