@@ -29,20 +29,24 @@ func (n *node) Request(request *ww.Request) {
 	case "status":
 		status := n.raft.BasicStatus()
 		request.Reply(ww.Status(role(status.RaftState), get(status.Term), n.name(status.Lead), get(status.Commit), n.applied))
-	case "read", "write", "cas":
-		n.onLeader(request, n.propose)
+	case "read":
+		n.accept(request, n.followerReads, n.propose)
+	case "write", "cas":
+		n.accept(request, n.forwarding, n.propose)
 	case "transfer_leader":
-		n.onLeader(request, n.transferLeader)
+		n.accept(request, false, n.transferLeader)
 	case "change_members":
-		n.onLeader(request, n.changeMembers)
+		n.accept(request, false, n.changeMembers)
 	default:
 		request.Reply(ww.Error(ww.NotSupported, "unknown type "+request.Type))
 	}
 }
 
-func (n *node) onLeader(request *ww.Request, handle func(*ww.Request)) {
+// accept handles a request on the leader, or on a follower that can forward it.
+func (n *node) accept(request *ww.Request, mayForward bool, handle func(*ww.Request)) {
 	n.input(func() {
-		if status := n.raft.BasicStatus(); status.RaftState == raft.StateLeader {
+		status := n.raft.BasicStatus()
+		if status.RaftState == raft.StateLeader || mayForward && status.Lead != raft.None {
 			handle(request)
 		} else {
 			request.Reply(ww.NotLeader(n.name(status.Lead)))
@@ -78,7 +82,7 @@ func (n *node) answerReads() {
 		}
 		name := string(read.RequestCtx)
 		if request, waits := n.waiting[name]; waits {
-			n.events.trace.Event(read.term, "read", ww.Fields{"mode": "index", "ctx": name, "idx": read.Index})
+			n.events.trace.Event(read.term, "read", ww.Fields{"mode": n.readMode, "ctx": name, "idx": read.Index})
 			n.finish(name, n.state.Values.Read(request.Key))
 		}
 		return true

@@ -16,7 +16,11 @@ import (
 // version is the library's version, set by build.sh.
 var version string
 
-const ticksPerHeartbeat = 5
+const (
+	ticksPerHeartbeat = 5
+	// uncommittedFactor is the ratio of the limit on uncommitted entries to the option max_bytes.
+	uncommittedFactor = 8
+)
 
 type node struct {
 	*ww.Node
@@ -43,6 +47,11 @@ type node struct {
 	snapshotEntries uint64
 	snapshotting    bool
 
+	// Whether a follower takes writes and reads, and whether some snapshots fail to be sent.
+	forwarding, followerReads, snapshotFailures bool
+	// readMode is the trace's word for the library's ReadOnlyOption.
+	readMode string
+
 	// waiting holds proposals and reads by a name that is unique in the run.
 	waiting  map[string]*ww.Request
 	requests uint64
@@ -63,10 +72,18 @@ func start(host *ww.Node) ww.Handler {
 	rand.Reader = host.Entropy // The source of the library's election timeouts.
 	n := &node{
 		Node: host, names: host.Nodes(), storage: raft.NewMemoryStorage(),
-		asyncStorage:    ww.Option(host.Launch, "async_storage", false),
-		snapshotEntries: max(ww.Option[uint64](host.Launch, "snapshot_entries", 1000), 1),
-		state:           state{Values: ww.Store{}}, waiting: map[string]*ww.Request{},
+		asyncStorage:     ww.Option(host.Launch, "async_storage", false),
+		snapshotEntries:  max(ww.Option[uint64](host.Launch, "snapshot_entries", 1000), 1),
+		forwarding:       ww.Option(host.Launch, "forwarding", false),
+		followerReads:    ww.Option(host.Launch, "follower_reads", false),
+		snapshotFailures: ww.Option(host.Launch, "snapshot_failures", false),
+		readMode:         "index",
+		state:            state{Values: ww.Store{}}, waiting: map[string]*ww.Request{},
 	}
+	if ww.Option(n.Launch, "lease_reads", false) {
+		n.readMode = "lease"
+	}
+
 	var peers []raft.Peer
 	initial := new(raftpb.ConfState)
 	for _, name := range n.names {
@@ -83,16 +100,7 @@ func start(host *ww.Node) ww.Handler {
 	}
 	n.journal = ww.OpenJournal(n.Launch, "log", func(record []byte) { n.store(unmarshal(record, new(raftpb.Message))) })
 	n.restore(n.storedSnapshot())
-	n.raft = ww.Must(raft.NewRawNode(&raft.Config{
-		ID: n.id(n.ID), Storage: n.storage, Applied: n.applied,
-		ElectionTick:             int(n.Timing.ElectionMin * ticksPerHeartbeat / n.Timing.Heartbeat),
-		HeartbeatTick:            ticksPerHeartbeat,
-		MaxSizePerMsg:            ww.Option[uint64](n.Launch, "max_append_bytes", 1<<20),
-		MaxCommittedSizePerReady: math.MaxUint64, MaxInflightMsgs: 64,
-		PreVote:            ww.Option(n.Launch, "pre_vote", true),
-		CheckQuorum:        ww.Option(n.Launch, "check_quorum", true),
-		AsyncStorageWrites: n.asyncStorage, DisableProposalForwarding: true, StepDownOnRemoval: true,
-	}))
+	n.raft = ww.Must(raft.NewRawNode(n.config()))
 	if n.isEmpty() {
 		ww.Check(n.raft.Bootstrap(peers))
 	}
@@ -101,6 +109,30 @@ func start(host *ww.Node) ww.Handler {
 	n.run()
 	n.Every(ww.Milliseconds(n.Timing.Heartbeat)/ticksPerHeartbeat, func() { n.input(n.raft.Tick) })
 	return n
+}
+
+func (n *node) config() *raft.Config {
+	config := &raft.Config{
+		ID: n.id(n.ID), Storage: n.storage, Applied: n.applied,
+		ElectionTick:             int(n.Timing.ElectionMin * ticksPerHeartbeat / n.Timing.Heartbeat),
+		HeartbeatTick:            ticksPerHeartbeat,
+		MaxSizePerMsg:            ww.Option[uint64](n.Launch, "max_append_bytes", 1<<20),
+		MaxInflightMsgs:          ww.Option(n.Launch, "max_inflight_messages", 64),
+		MaxCommittedSizePerReady: math.MaxUint64,
+		PreVote:                  ww.Option(n.Launch, "pre_vote", true),
+		CheckQuorum:              ww.Option(n.Launch, "check_quorum", true),
+		AsyncStorageWrites:       n.asyncStorage, DisableProposalForwarding: !n.forwarding, StepDownOnRemoval: true,
+	}
+
+	if limit := ww.Option[uint64](n.Launch, "max_bytes", 0); limit > 0 {
+		config.MaxSizePerMsg = min(config.MaxSizePerMsg, limit)
+		config.MaxInflightBytes, config.MaxCommittedSizePerReady = limit, limit
+		config.MaxUncommittedEntriesSize = uncommittedFactor * limit
+	}
+	if n.readMode == "lease" {
+		config.ReadOnlyOption = raft.ReadOnlyLeaseBased
+	}
+	return config
 }
 
 func (n *node) id(name string) uint64 { return uint64(slices.Index(n.names, name) + 1) }

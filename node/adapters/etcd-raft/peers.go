@@ -30,8 +30,17 @@ func (n *node) step(message *raftpb.Message) {
 }
 
 func (n *node) send(message *raftpb.Message) {
-	n.events.sending(message)
 	to, messageType := get(message.To), get(message.Type)
+	if messageType == raftpb.MsgSnap && n.snapshotFailures && n.Rand.IntN(2) == 0 {
+		// etcd's transport makes these two reports if it cannot send a snapshot.
+		n.inputs = append(n.inputs, func() {
+			n.raft.ReportUnreachable(to)
+			n.raft.ReportSnapshot(to, raft.SnapshotFailure)
+		})
+		return
+	}
+
+	n.events.sending(message)
 	n.Send(n.name(to), peerBody{
 		Type: kind(message), Term: get(message.Term), Raft: marshal(message),
 		Pre: messageType == raftpb.MsgPreVote || messageType == raftpb.MsgPreVoteResp,

@@ -124,6 +124,10 @@ func (n *node) apply(entries entryList) {
 			n.applyChange(unmarshal(entry.Data, new(raftpb.ConfChangeV2)))
 		case len(entry.Data) > 0:
 			command := ww.Decode[command](entry.Data)
+			if n.forwarding && !n.state.admit(command.Name) {
+				n.events.trace.Apply(n.events.term, traced, command.Request, ww.Reply{"type": "duplicate"})
+				continue
+			}
 			reply := n.state.Values.Apply(command.Request)
 			n.events.trace.Apply(n.events.term, traced, command.Request, reply)
 			n.finish(command.Name, reply)

@@ -2,6 +2,8 @@ package main
 
 import (
 	"slices"
+	"strconv"
+	"strings"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -16,6 +18,31 @@ type state struct {
 	// MembersIndex is the index of the last applied configuration change.
 	MembersIndex uint64   `json:"members_index"`
 	Values       ww.Store `json:"values"`
+	// Admitted holds the highest request numbers of each incarnation of a node, in order.
+	Admitted map[string][]uint64 `json:"admitted,omitempty"`
+}
+
+// admittedMax is the number of requests of one incarnation that may overtake another.
+const admittedMax = 32
+
+// admit reports whether a command is certainly new. The network may repeat a forwarded proposal, and
+// the library then appends it twice.
+func (s *state) admit(name string) bool {
+	split := strings.LastIndexByte(name, ' ')
+	origin, number := name[:split], ww.Must(strconv.ParseUint(name[split+1:], 10, 64))
+
+	numbers := s.Admitted[origin]
+	at, isKnown := slices.BinarySearch(numbers, number)
+	if isKnown || at == 0 && len(numbers) == admittedMax {
+		return false
+	}
+
+	if s.Admitted == nil {
+		s.Admitted = map[string][]uint64{}
+	}
+	numbers = slices.Insert(numbers, at, number)
+	s.Admitted[origin] = numbers[max(len(numbers)-admittedMax, 0):]
+	return true
 }
 
 // recordOf returns the journal record of a Ready, in the layout of MsgStorageAppend.

@@ -21,18 +21,54 @@ func (n *node) handle(request *ww.Request) ww.Reply {
 	switch request.Type {
 	case "status":
 		return n.status()
-	case "read", "write", "cas":
-		future := n.raft.Apply(ww.Encode(request), enqueueTimeout)
-		if err := future.Error(); err != nil {
-			return n.failure(err)
-		}
-		return future.Response().(ww.Reply)
+	case "read":
+		return n.read(request)
+	case "write", "cas":
+		reply, _ := n.propose(request)
+		return reply
 	case "transfer_leader":
 		return n.transferLeader(request.Transferee)
 	case "change_members":
 		return n.changeMembers(request)
 	}
 	return ww.Error(ww.NotSupported, "unknown type "+request.Type)
+}
+
+func (n *node) propose(request *ww.Request) (reply ww.Reply, isApplied bool) {
+	future := n.raft.Apply(ww.Encode(request), enqueueTimeout)
+	if err := future.Error(); err != nil {
+		return n.failure(err), false
+	}
+	return future.Response().(ww.Reply), true
+}
+
+// read may bypass the log, but only once the state machine has all entries of earlier terms.
+func (n *node) read(request *ww.Request) ww.Reply {
+	term := n.term()
+	if !n.verifiedReads && !n.leaseReads || n.servedTerm.Load() != term {
+		reply, isApplied := n.propose(request)
+		if isApplied && n.term() == term {
+			n.servedTerm.Store(term)
+		}
+		return reply
+	}
+
+	if !n.leaseReads {
+		if err := n.raft.VerifyLeader().Error(); err != nil {
+			return ww.NotLeader(n.leader())
+		}
+	}
+	reply := n.machine.read(request.Key)
+	if n.raft.State() != raft.Leader || n.term() != term {
+		return ww.NotLeader(n.leader())
+	}
+	return reply
+}
+
+func (n *node) term() uint64 {
+	n.events.mutex.Lock()
+	defer n.events.mutex.Unlock()
+	return n.events.term
 }
 
 // status takes role and term from the trace, because the library cannot read both atomically.

@@ -2,7 +2,10 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"io"
+	"sync"
+	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 
@@ -13,7 +16,9 @@ import (
 type machine struct {
 	journal *journal
 	events  *events
-	state   state
+	// mutex guards the values against reads that bypass the log.
+	mutex sync.Mutex
+	state state
 }
 
 // state is the content of a snapshot.
@@ -26,12 +31,20 @@ type state struct {
 // Apply implements raft.FSM.
 func (m *machine) Apply(log *raft.Log) any {
 	request := ww.Decode[*ww.Request](log.Data)
+	m.mutex.Lock()
 	reply := m.state.Values.Apply(request)
+	m.mutex.Unlock()
 	m.journal.mutex.Lock()
 	m.state.Chain = m.journal.chain(log.Index)
 	m.journal.mutex.Unlock()
 	m.events.applied(ww.Entry{Index: log.Index, Term: log.Term, Chain: m.state.Chain}, request, reply)
 	return reply
+}
+
+func (m *machine) read(key json.RawMessage) ww.Reply {
+	m.mutex.Lock()
+	defer m.mutex.Unlock()
+	return m.state.Values.Read(key)
 }
 
 // StoreConfiguration implements raft.ConfigurationStore.
@@ -54,6 +67,8 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 // all earlier entries have been applied.
 func (m *machine) Restore(source io.ReadCloser) error {
 	defer source.Close()
+	m.mutex.Lock()
+	defer m.mutex.Unlock()
 	m.state = state{}
 	if err := json.NewDecoder(source).Decode(&m.state); err != nil {
 		return err
@@ -89,6 +104,9 @@ type snapshots struct {
 	*raft.FileSnapshotStore
 	journal *journal
 	events  *events
+	// If mayFail, every second of the attempts to create a snapshot fails.
+	mayFail  bool
+	attempts atomic.Uint64
 }
 
 // snapshotInfo is the snapshot metadata that the journal and the trace need.
@@ -113,6 +131,10 @@ func (s *snapshots) Create(
 	version raft.SnapshotVersion, index, term uint64,
 	configuration raft.Configuration, configurationIndex uint64, transport raft.Transport,
 ) (raft.SnapshotSink, error) {
+	if s.mayFail && s.attempts.Add(1)%2 == 0 {
+		return nil, errors.New("the option snapshot_failures refuses this snapshot")
+	}
+
 	inner, err := s.FileSnapshotStore.Create(version, index, term, configuration, configurationIndex, transport)
 	if err != nil {
 		return nil, err

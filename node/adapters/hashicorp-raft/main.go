@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -17,8 +18,13 @@ import (
 var features = []string{"hello", "status", "leader-hint", "trace", "transfer", "membership"}
 
 type node struct {
-	events *events
-	raft   *raft.Raft
+	events  *events
+	raft    *raft.Raft
+	machine *machine
+	// Whether reads bypass the log: after VerifyLeader, or by the leader's lease alone.
+	verifiedReads, leaseReads bool
+	// servedTerm is the latest term in which this node has committed a read as the leader.
+	servedTerm atomic.Uint64
 	// changing is held during a change_members request.
 	changing sync.Mutex
 }
@@ -54,10 +60,11 @@ func start(launch *ww.Launch) *node {
 	listener := ww.Must(net.Listen("tcp", launch.PeerAddr))
 	tcp := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: &stream{listener, launch}, MaxPool: 3, Timeout: time.Second, Logger: logger,
+		MaxRPCsInFlight: ww.Option(launch, "max_rpcs_in_flight", raft.DefaultMaxRPCsInFlight),
 	})
 	files := ww.Must(raft.NewFileSnapshotStoreWithLogger(launch.DataDir, 2, logger))
 	journal := openJournal(launch)
-	snapshots := &snapshots{FileSnapshotStore: files, journal: journal}
+	snapshots := &snapshots{FileSnapshotStore: files, journal: journal, mayFail: ww.Option(launch, "snapshot_failures", false)}
 	var members raft.Configuration
 	for _, id := range launch.Nodes() {
 		members.Servers = append(members.Servers, raft.Server{ID: raft.ServerID(id), Address: raft.ServerAddress(id)})
@@ -76,5 +83,8 @@ func start(launch *ww.Launch) *node {
 	library.RegisterObserver(raft.NewObserver(nil, false, func(observation *raft.Observation) bool {
 		return events.observed(observation, journal)
 	}))
-	return &node{events: events, raft: library}
+	return &node{
+		events: events, raft: library, machine: machine,
+		verifiedReads: ww.Option(launch, "verified_reads", false), leaseReads: ww.Option(launch, "lease_reads", false),
+	}
 }
