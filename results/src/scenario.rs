@@ -248,6 +248,8 @@ scenario_keys! {
         min_ok_fraction: Option<f64>,
         /// Episodes. If there are any, they determine all faults and operations of the workload.
         episode: Option<Vec<Episode>>,
+        /// A case of the Raft suite, which the seed varies. Its script replaces the random faults.
+        situation: Option<String>,
     }
 }
 

@@ -91,6 +91,7 @@ fn with_keys(scenario: &Settings, comments: &[String], keys: &[&str]) -> String 
         ("latency_dist", json!(scenario.latency_dist)),
         ("topology", json!(scenario.topology)),
         ("min_ok_fraction", json!(scenario.min_ok_fraction)),
+        ("situation", json!(scenario.situation)),
         ("mark", json!(scenario.mark)),
     ] {
         line(&mut out, key, &value);

@@ -35,6 +35,7 @@ mod roles;
 pub mod run;
 pub mod score;
 pub mod shrink;
+pub mod situations;
 pub mod soak;
 mod stored;
 pub mod tradeoff;

@@ -15,7 +15,11 @@ use serde_json::Value as Json;
 use super::output::{self, BOLD, DIM, GREEN, RED, YELLOW};
 use super::scenario_flags::{self, OverrideFlags};
 use super::terminal::Terminal;
+use super::text::Page;
 use super::{help, runtime};
+use crate::conform::raft::Results;
+use crate::conform::raft::costs::Cost;
+use crate::conform::raft::options::{Coverage, Covered};
 use crate::conform::{self, Report, Request, Row, Status};
 
 /// The terminal column at which the text after a status label starts.
@@ -34,7 +38,7 @@ pub struct Arguments {
     /// Run the Raft test suite instead of checking the node contract.
     #[arg(long)]
     raft: bool,
-    /// Run only these scenarios of the Raft suite, such as `figure-8`.
+    /// Run only these scenarios of the Raft suite, such as `figure-8`, or `costs`.
     #[arg(long, value_name = "ID", value_delimiter = ',', requires = "raft")]
     case: Vec<String>,
     /// Use only this mode: `tcp`, `stdio` or `lockstep`.
@@ -97,22 +101,25 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         interrupts: &interrupts,
     };
 
-    let (suite, rows) = match arguments.raft {
-        true => ("raft", conform::raft::check(&request, &arguments.case)),
-        false => ("contract", conform::check(&request, arguments.rule.as_deref())),
+    let (suite, results) = if arguments.raft {
+        ("raft", conform::raft::check(&request, &arguments.case))
+    } else {
+        let rows = conform::check(&request, arguments.rule.as_deref());
+        ("contract", rows.map(|rows| Results { rows, ..Results::default() }))
     };
 
     // A full disk makes nodes fail in many ways. Such failures must not count as rule violations.
     let is_suspect = |row: &Row| matches!(row.status, Status::Fail | Status::NotReached);
     let places = [arguments.out.clone(), std::env::temp_dir()];
-    if rows.as_ref().map_or(true, |rows| rows.iter().any(is_suspect))
+    if results.as_ref().map_or(true, |it| it.rows.iter().any(is_suspect))
         && let Some(problem) = places.iter().find_map(|place| storage::problem_above(place))
     {
         anyhow::bail!(problem);
     }
 
-    let rows = rows?;
-    let report = Report { system: arguments.system.clone(), suite, seed: arguments.seed, rows };
+    let Results { rows, options, costs } = results?;
+    let (system, seed) = (arguments.system.clone(), arguments.seed);
+    let report = Report { system, suite, seed, rows, options, costs };
     match arguments.format {
         Format::Text => print(&report),
         Format::Json => output::print_json(&report),
@@ -154,10 +161,43 @@ fn print(report: &Report) {
             page.line(format!("{:COLUMN$}run: {}", "", super::text::plain(&dir.to_string_lossy())));
         }
     }
+    print_options(&mut page, &report.options);
+    print_costs(&mut page, &report.costs);
+
     let counts =
         Status::ALL.into_iter().filter(|it| *it != Status::Missed || report.count(*it) > 0);
     let counts = Vec::from_iter(counts.map(|it| format!("{} {}", report.count(it), it.label())));
     page.gap();
     page.paragraph(0, &format!("{}: {}", report.system, counts.join(", ")));
     output::print(page);
+}
+
+fn print_options(page: &mut Page, options: &Coverage) {
+    if options.0.values().all(|it| it.covered.is_empty()) {
+        return;
+    }
+
+    page.gap();
+    page.paragraph(0, "Cases held with these values of the options:");
+    let list = |values: &[Json]| Vec::from_iter(values.iter().map(Json::to_string)).join(", ");
+    for (name, Covered { covered, missed }) in &options.0 {
+        let rest = match missed.is_empty() {
+            true => String::new(),
+            false => format!(" (not covered: {})", list(missed)),
+        };
+        page.paragraph(2, &super::text::plain(&format!("{name}: {}{rest}", list(covered))));
+    }
+}
+
+fn print_costs(page: &mut Page, costs: &[Cost]) {
+    if costs.is_empty() {
+        return;
+    }
+
+    page.gap();
+    page.line(format!("{:52}{:>11}{:>11}", "Costs, as advice:", "this Raft", "reference"));
+    let shown = |value: Option<f64>| value.map_or("not seen".to_owned(), |it| format!("{it:.1}"));
+    for Cost { title, system, reference, .. } in costs {
+        page.line(format!("  {title:50}{:>11}{:>11}", shown(*system), shown(*reference)));
+    }
 }

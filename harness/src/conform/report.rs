@@ -6,6 +6,9 @@ use results::exit_code;
 use search::junit;
 use serde::Serialize;
 
+use super::raft::costs::Cost;
+use super::raft::options::Coverage;
+
 /// The outcome of one row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -57,6 +60,11 @@ pub struct Report {
     pub suite: &'static str,
     pub seed: u64,
     pub rows: Vec<Row>,
+    /// The values of the options that the Raft suite has covered.
+    #[serde(skip_serializing_if = "Coverage::is_empty")]
+    pub options: Coverage,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub costs: Vec<Cost>,
 }
 
 impl Report {

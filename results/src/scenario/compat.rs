@@ -210,6 +210,7 @@ later_keys! {
     topology: Topology,
     min_ok_fraction: f64,
     episode: Vec<super::Episode>,
+    situation: String,
 }
 
 impl PartialSettings {

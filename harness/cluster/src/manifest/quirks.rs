@@ -75,6 +75,8 @@ pub struct Quirks {
     pub unlimited_duplicates: bool,
     /// A traced loop that only computes and reads the clock hardly lets time pass.
     pub undelayed_clock_loops: bool,
+    /// With `availability`, partial partitions are not drawn, whatever the system file now promises.
+    pub no_partial_partitions: bool,
 }
 
 impl Manifest {
@@ -82,6 +84,7 @@ impl Manifest {
         let is_lockstep = self.scenario.mode == Mode::Lockstep;
         let predates_service = self.internal.service.is_none();
         let predates_quorum = self.internal.quorum.is_none();
+        let availability = self.internal.availability;
         Quirks {
             no_stalls: !self.internal.draws_stalls,
             no_datagram_faults: !self.internal.draws_datagram_faults,
@@ -113,6 +116,7 @@ impl Manifest {
             peerless_faults: predates_quorum,
             unlimited_duplicates: predates_quorum,
             undelayed_clock_loops: predates_quorum,
+            no_partial_partitions: availability.is_some_and(|terms| !terms.partial_partitions),
         }
     }
 

@@ -43,6 +43,12 @@ pub struct Promises {
     /// Whether a majority makes progress under partial and one-way partitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partial_partitions: Option<Conditional>,
+    /// Whether a cluster with a stable leader answers each request, at least with an error.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replies: Option<Conditional>,
+    /// Whether the system stays correct if nodes or threads are paused. Default: true.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pauses: Option<Conditional>,
     /// The opt-in faults that the system tolerates, by name or group.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub faults: Vec<String>,
@@ -81,19 +87,23 @@ impl System {
         if !self.sizes.iter().all(|size| (1..=NODES_MAX).contains(size)) {
             return Err(format!("`sizes` must be numbers of nodes from 1 to {NODES_MAX}"));
         }
-        if let Some(Conditional::With(values)) = &self.promises.partial_partitions {
-            Options::of(self, None)
-                .check(values)
-                .map_err(|why| format!("`promises.partial_partitions`: {why}"))?;
+        if self.promises.may_survive_power_loss() && !self.model.durable {
+            return Err("`promises.power_loss` needs `model.durable`".into());
         }
-        match &self.promises.power_loss {
-            None | Some(Conditional::Fixed(false)) => Ok(()),
-            _ if !self.model.durable => Err("`promises.power_loss` needs `model.durable`".into()),
-            Some(Conditional::Fixed(true)) => Ok(()),
-            Some(Conditional::With(values)) => Options::of(self, None)
-                .check(values)
-                .map_err(|why| format!("`promises.power_loss`: {why}")),
+
+        let Promises { power_loss, partial_partitions, replies, pauses, .. } = &self.promises;
+        for (key, promise) in [
+            ("power_loss", power_loss),
+            ("partial_partitions", partial_partitions),
+            ("replies", replies),
+            ("pauses", pauses),
+        ] {
+            if let Some(Conditional::With(values)) = promise {
+                let checked = Options::of(self, None).check(values);
+                checked.map_err(|why| format!("`promises.{key}`: {why}"))?;
+            }
         }
+        Ok(())
     }
 
     fn validate_confirmation(&self) -> Result<(), String> {
@@ -129,6 +139,26 @@ impl Promises {
     /// Whether nodes with these options promise to survive power loss.
     pub fn survives_power_loss(&self, options: &Values) -> bool {
         self.power_loss.as_ref().is_some_and(|promise| promise.holds_with(options))
+    }
+
+    pub fn serves_in_partial_partitions(&self, options: &Values) -> bool {
+        self.partial_partitions.as_ref().is_some_and(|promise| promise.holds_with(options))
+    }
+
+    pub fn answers_each_request(&self, options: &Values) -> bool {
+        self.replies.as_ref().is_some_and(|promise| promise.holds_with(options))
+    }
+
+    pub fn tolerates_pauses(&self, options: &Values) -> bool {
+        self.pauses.as_ref().is_none_or(|promise| promise.holds_with(options))
+    }
+
+    /// The values that options must have in a run with pauses.
+    pub fn options_for_pauses(&self) -> Values {
+        match &self.pauses {
+            Some(Conditional::With(values)) => values.clone(),
+            Some(Conditional::Fixed(_)) | None => Values::new(),
+        }
     }
 
     /// Whether it survives power loss with some options.

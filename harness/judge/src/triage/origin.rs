@@ -1,10 +1,10 @@
 //! The inputs that, together with its scenario, repeat a run of a soak.
 //!
 //! The seed suffices only for a plain random run. A search may also reseed a run midway (branches),
-//! add short experiments (episodes), or omit faults and commands. Triage keeps these with a
-//! failure, so that its run can be repeated on another build.
+//! add short experiments (episodes), script a situation, or omit faults and commands. Triage keeps
+//! these with a failure, so that its run can be repeated on another build.
 
-use cluster::nemesis::schedule::heuristics::{Heuristic, OFF};
+use cluster::nemesis::schedule::heuristics::{Heuristic, OFF, is_marker};
 use cluster::system::api::{DENSE_LENGTH, DENSE_RATE};
 use results::Settings;
 use results::scenario::{Branch, Episode};
@@ -26,6 +26,9 @@ pub struct Origin {
     /// The command templates that it does not draw.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub damped: Vec<String>,
+    /// The case of the Raft suite that replaces its random faults.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub situation: Option<String>,
 }
 
 /// A run of the workload `api`, or of the SQL client, that does not have all faults.
@@ -41,10 +44,7 @@ impl Stage {
     fn apply(self, run: &mut Settings) {
         // A stage is the run's profile, so the seed draws no other.
         let names = run.heuristics.get_or_insert_default();
-        let is_slow = |name: &str| {
-            [Heuristic::LongFaults, Heuristic::PlainFaults].iter().any(|it| it.name() == name)
-        };
-        names.retain(|it| !it.starts_with("drawn-") && !is_slow(it));
+        names.retain(|it| !is_marker(it));
 
         match self {
             Stage::Recoveries => names.push(Heuristic::Recoveries.name().to_owned()),
@@ -69,6 +69,7 @@ impl Origin {
             omitted: Vec::new(),
             stage: None,
             damped: Vec::new(),
+            situation: None,
         }
     }
 
@@ -89,6 +90,7 @@ impl Origin {
             episode: Some(self.episodes.clone())
                 .filter(|it| !it.is_empty())
                 .or(scenario.episode.clone()),
+            situation: self.situation.clone().or(scenario.situation.clone()),
             ..scenario.clone()
         });
 

@@ -27,7 +27,7 @@ use results::scenario::{Branch, Episode, SiteName};
 use results::{Check, CheckVerdict, Overall, Settings, Span};
 use workloads::random::{Draw, Stream};
 
-use crate::run::{Backend, Finished, Prepared, RunResult};
+use crate::run::{Backend, Finished, Prepared, RunResult, is_scripted};
 pub use corpus::Corpus;
 use corpus::{BranchPoint, Pick, Site, Visit};
 pub use judge::triage::origin::Origin;
@@ -66,7 +66,7 @@ pub enum Search {
     Episodes,
     /// Random runs, and episodes until each request was followed by each kind of recovery.
     Sequences,
-    /// Independent seeds. For a product, each also draws its pace, rate, length and faults.
+    /// Independent seeds, without situations. For a product, each also draws its pace, rate, length and faults.
     Random,
 }
 
@@ -109,6 +109,11 @@ impl Search {
                 .or((!is_product).then_some("a product in traced lockstep"))
                 .or(has_fraction.then_some("a scenario without --min-ok-fraction")),
         }
+    }
+
+    /// The situations that some runs take. `chosen` is the search that the user has named.
+    pub fn situations(chosen: Option<Search>, prepared: &Prepared, given: &[&str]) -> Vec<String> {
+        if chosen == Some(Search::Random) { Vec::new() } else { prepared.open_situations(given) }
     }
 
     /// The heuristics with which each seed draws the settings that are not among `given`.
@@ -154,14 +159,6 @@ pub fn guided(scenario: &Settings, off: &[String]) -> Settings {
     let off = off.iter().map(|name| format!("{OFF}{name}"));
     let changes = ["all".to_owned()].into_iter().chain(off).chain(scenario.heuristics().to_vec());
     update!(Settings { heuristics: Some(changes.collect()), ..scenario.clone() })
-}
-
-pub fn is_scripted(scenario: &Settings) -> bool {
-    !scenario.fault.is_empty()
-        || !scenario.op.is_empty()
-        || !scenario.branch.is_empty()
-        || scenario.episode.is_some()
-        || scenario.upgrade_to.is_some()
 }
 
 /// Why a search may not change the runs of this scenario. Branches, episodes and profiles move
@@ -297,6 +294,11 @@ impl Guide {
 
     /// Adds what a proposed run has [`reached`]. The guided search returns the number of new states.
     pub fn learn(&mut self, proposal: &Proposal, reached: Option<&Reached>) -> Option<u64> {
+        // A branch would repeat the seed without its situation.
+        if proposal.origin.situation.is_some() {
+            return None;
+        }
+
         if self.search != Search::Guided {
             match reached.and_then(|it| it.episodes.as_deref()) {
                 Some(EpisodeRun { log, nodes }) => {

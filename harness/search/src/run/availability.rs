@@ -58,8 +58,9 @@ impl Prepared {
     /// The availability requirements of the run with this seed, if the scenario has `availability`.
     pub fn availability(&self, seed: u64) -> Option<Terms> {
         let terms = terms(&self.scenario, &self.built.system, self.timing())?;
-        let promise = self.built.system.promises.partial_partitions.as_ref();
-        let partial_partitions = promise.is_some_and(|it| it.holds_with(&self.options(seed)));
+        let promises = &self.built.system.promises;
+        let partial_partitions = !self.quirks.no_partial_partitions
+            && promises.serves_in_partial_partitions(&self.options(seed));
         let (nodes, cast) = (self.nodes(), self.byzantine(seed));
         let byzantine = (0..nodes.len()).filter(|at| cast.contains(&nodes[*at])).map(|at| 1 << at);
         Some(Terms {

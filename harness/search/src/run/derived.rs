@@ -22,6 +22,9 @@ use results::manifest::PeerDelivery;
 
 use super::{Prepared, faults, maelstrom};
 
+/// The groups of faults that stop a process or a thread while its clock runs on.
+const PAUSE_GROUPS: [&str; 2] = ["pause", "stall"];
+
 impl Prepared {
     /// The nodes' options in the run with this seed.
     pub(super) fn options(&self, seed: u64) -> Values {
@@ -79,6 +82,9 @@ impl Prepared {
         };
         let mut kinds: Vec<&FaultKind> =
             self.faults.chosen.iter().filter(is_fair).filter(applies).copied().collect();
+        if !self.built.system.promises.tolerates_pauses(&self.options(seed)) {
+            kinds.retain(|it| self.is_named(it) || !PAUSE_GROUPS.contains(&it.group_name()));
+        }
         let selection = self.built.system.commands.as_ref().map(|it| Selection::draw(it, seed));
         if cluster::nemesis::are_all(&self.scenario.faults)
             && selection.is_some_and(|it| it.would_lose_finally())

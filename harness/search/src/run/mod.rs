@@ -31,6 +31,7 @@ mod recorded;
 mod same_image;
 mod service_names;
 mod setup;
+mod situation;
 mod surroundings;
 pub mod symptom;
 mod used_files;
@@ -44,7 +45,7 @@ pub use execute::{Finished, Repeated, RunResult, storage_problem};
 pub use hooks::Hooks;
 pub use identity::FileStamps;
 pub use prepared::Prepared;
-pub use profile::overlaid;
+pub use profile::{is_scripted, overlaid};
 pub use setup::begins_ns;
 
 /// The scenario or its system is invalid; exit code 2.

@@ -73,7 +73,7 @@ impl Prepared {
         let scenario = service_names::resolve(scenario, &built.system)?;
         let workloads = check(&scenario, &built.system)?;
         built.check(&scenario)?;
-        Ok(Prepared {
+        let prepared = Prepared {
             operations: faults::operations(&scenario, workloads.has_own())?,
             faults: faults::choose(&scenario, &built.system, built.describe.as_ref())?,
             heuristics: maelstrom::heuristics(&scenario, &built.system)?,
@@ -86,7 +86,10 @@ impl Prepared {
             restored: None,
             stops: Vec::new(),
             syscalls_max: None,
-        })
+        };
+
+        prepared.situation()?;
+        Ok(prepared)
     }
 
     /// Prepares another scenario of the same system, without building it again.

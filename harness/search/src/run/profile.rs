@@ -10,7 +10,7 @@ use std::time::Duration;
 use cluster::nemesis::schedule::heuristics::Heuristic::{
     self, DrawnFaults, DrawnLength, DrawnPace, DrawnRate, DrawnSize,
 };
-use cluster::nemesis::schedule::heuristics::Heuristics;
+use cluster::nemesis::schedule::heuristics::{self, Heuristics};
 use cluster::nemesis::{self, FaultKind};
 use cluster::system::{self, Backend};
 use results::scenario::Mode;
@@ -65,24 +65,34 @@ pub fn overlaid(mut file: PartialSettings, flags: PartialSettings) -> PartialSet
     file.overlaid_by(flags)
 }
 
+/// Whether a scenario prescribes faults or operations, which a search must then leave alone.
+pub fn is_scripted(scenario: &Settings) -> bool {
+    !scenario.fault.is_empty()
+        || !scenario.op.is_empty()
+        || !scenario.branch.is_empty()
+        || scenario.episode.is_some()
+        || scenario.situation.is_some()
+        || scenario.upgrade_to.is_some()
+}
+
+/// Removes the markers of all settings that the seed would draw.
+pub(super) fn forget_markers(run: &mut Settings) {
+    run.heuristics.iter_mut().for_each(|all| all.retain(|name| !heuristics::is_marker(name)));
+}
+
 impl Prepared {
     /// The heuristics of a search, and the markers of the settings that it may draw. `given` has the
     /// keys that the user set.
     /// The guided search branches at recorded times, so it draws only the size.
     pub(crate) fn open_profile(&self, given: &[&str], is_guided: bool) -> Vec<String> {
-        let system = &self.built.system;
-        let name = self.scenario.system.split('@').next().unwrap_or_default();
-        let files = [&system.defaults, &system.search_defaults].into_iter().flatten();
-        let kept = Vec::from_iter(files.flat_map(|it| it.keys()));
-        let is_built_in = system::built_in_names().contains(&name);
         let is_product = self.backend() == Backend::TracedLockstep && !is_guided;
-        let is_open = |(marker, keys): &&(Heuristic, &[&str])| {
-            !keys.iter().any(|key| given.contains(key))
-                && match marker {
-                    // A user's workload may name particular nodes.
-                    DrawnSize => !system.sizes.is_empty() && !given.contains(&"workload"),
-                    _ => is_product && (is_built_in || !keys.iter().any(|key| kept.contains(key))),
-                }
+        let is_open = |(marker, keys): &&(Heuristic, &[&str])| match marker {
+            // A user's workload may name particular nodes.
+            DrawnSize => {
+                let is_given = keys.iter().chain(&["workload"]).any(|key| given.contains(key));
+                !self.built.system.sizes.is_empty() && !is_given
+            }
+            _ => is_product && self.is_open(keys, given),
         };
 
         let tactics =
@@ -91,8 +101,24 @@ impl Prepared {
         all.map(|it| it.name().to_owned()).collect()
     }
 
+    /// Whether a search may change these keys: neither the user nor the user's system file sets one.
+    pub(super) fn is_open(&self, keys: &[&str], given: &[&str]) -> bool {
+        let system = &self.built.system;
+        let files = [&system.defaults, &system.search_defaults].into_iter().flatten();
+        let kept = Vec::from_iter(files.filter(|_| !self.is_built_in()).flat_map(|it| it.keys()));
+        !keys.iter().any(|key| given.contains(key) || kept.contains(key))
+    }
+
+    pub(super) fn is_built_in(&self) -> bool {
+        system::built_in_names().contains(&system::without_version(&self.scenario.system))
+    }
+
     /// The settings of this seed, if the scenario leaves some to be drawn.
     pub(super) fn drawn_settings(&self, seed: u64) -> Option<Settings> {
+        if let Ok(Some(case)) = self.situation() {
+            return Some(self.variation(case, seed));
+        }
+
         let varied = super::pace::vary(&self.scenario, self.heuristics, seed);
         let slow =
             super::pace::draw(varied.as_ref().unwrap_or(&self.scenario), self.heuristics, seed)

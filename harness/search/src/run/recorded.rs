@@ -111,6 +111,7 @@ impl Prepared {
             faulted_switches,
             loose_targets,
             peerless_faults,
+            no_partial_partitions,
             ..
         } = recorded.quirks();
         self.quirks = Quirks {
@@ -124,11 +125,10 @@ impl Prepared {
             faulted_switches,
             loose_targets,
             peerless_faults,
+            no_partial_partitions,
             ..self.quirks
         };
-        if self.built.system.client.is_some() {
-            self.built.options.draw_only(&recorded.scenario.options);
-        }
+        self.built.options.draw_only(&recorded.scenario.options);
         self.with_stalls(!no_stalls)
     }
 

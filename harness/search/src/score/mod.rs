@@ -114,6 +114,7 @@ struct Case<'a> {
     bug: &'a Bug,
     arm: &'a Arm,
     search: Search,
+    situations: Vec<String>,
     prepared: Prepared,
     /// The index of the first case with the same scenario and arm. Such cases share their trials.
     first: usize,
@@ -258,6 +259,7 @@ impl Score<'_> {
                 bug,
                 arm,
                 search,
+                situations: Search::situations(arm.search, &prepared, &bug.given),
                 prepared,
                 first,
                 trials: (0..self.tries).map(trial).collect(),
@@ -274,12 +276,13 @@ impl Score<'_> {
         attempt: usize,
         running: &Path,
     ) -> anyhow::Result<Option<Vec<Outcome>>> {
-        let Case { bug, search, prepared, trials, .. } = cases[0];
+        let Case { bug, search, situations, prepared, trials, .. } = cases[0];
         let (bugs, first_seed) =
             (&Vec::from_iter(cases.iter().map(|it| it.bug)), trials[attempt].first_seed);
         let jobs = if prepared.backend().is_deterministic() { self.jobs } else { 1 };
         let (scenario, search) = (prepared.scenario(), *search);
-        let trial = Trial { bugs, scenario, search, first_seed, limit: self.limit, jobs };
+        let trial =
+            Trial { bugs, scenario, search, situations, first_seed, limit: self.limit, jobs };
 
         let should_stop = || self.interrupts.was_signalled();
         let launcher = Launcher {

@@ -14,6 +14,7 @@ use crate::guide::signals::Reached;
 use crate::guide::{self, Corpus, Guide, Origin, Proposal, Search};
 use crate::launcher::Launcher;
 use crate::run::{Finished, RunResult};
+use crate::situations;
 
 /// A trial is abandoned after this many consecutive runs that test nothing.
 const BROKEN_RUNS_MAX: usize = 3;
@@ -49,6 +50,7 @@ pub(super) struct Trial<'a> {
     /// The scenario, with the heuristics of the search.
     pub scenario: &'a Settings,
     pub search: Search,
+    pub situations: &'a [String],
     pub first_seed: u64,
     pub limit: Duration,
     pub jobs: usize,
@@ -94,7 +96,11 @@ impl Trial<'_> {
         let own = Launcher { should_stop: &should_stop, ..launcher };
         executor::execute(&mut search, self.jobs, |proposal: Proposal| {
             let finished = own.run(&proposal.origin.of(self.scenario));
-            let reached = finished.as_ref().and_then(|it| guide::reached(it, launcher.prepared));
+            let is_steered = proposal.origin.situation.is_some();
+            let reached = finished
+                .as_ref()
+                .filter(|_| !is_steered)
+                .and_then(|it| guide::reached(it, launcher.prepared));
             Ran { proposal, finished, reached }
         });
         if search.broken.len() >= BROKEN_RUNS_MAX || search.finds[0].outcome.runs == 0 {
@@ -156,7 +162,12 @@ impl Strategy for Searching<'_> {
             return None;
         }
         let seed = self.trial.first_seed.wrapping_add(self.started);
+        let situation = situations::of_run(self.trial.situations, self.started, seed);
         self.started += 1;
+
+        if situation.is_some() {
+            return Some(Origin { situation, ..Origin::fresh(seed) }.into());
+        }
         Some(self.guide.as_mut().map_or_else(|| Origin::fresh(seed).into(), |it| it.propose(seed)))
     }
 

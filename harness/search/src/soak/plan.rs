@@ -22,6 +22,7 @@ use super::schedule::observe::Thresholds;
 use super::store::log::Record;
 use crate::change::functions::Functions;
 use crate::guide::{self, Search};
+use crate::situations;
 
 /// The start of a caveat that names the settings which have ended a comparison.
 pub const NOT_COMPARED: &str =
@@ -67,6 +68,9 @@ pub struct Plan {
     /// By cell: the heuristics with which each seed draws settings.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub profiles: BTreeMap<usize, Vec<String>>,
+    /// By cell: the situations that some of its runs take.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub situations: BTreeMap<usize, Vec<String>>,
     /// The heuristics that the guided search omits. They are recorded so that failed seeds keep their
     /// fault schedules if the default changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -272,6 +276,7 @@ impl Plan {
             episodes: Vec::new(),
             sequences: Vec::new(),
             profiles: BTreeMap::new(),
+            situations: BTreeMap::new(),
             heuristics_off: Vec::new(),
             known_bugs: Vec::new(),
             alarms: BTreeSet::new(),
@@ -298,6 +303,12 @@ impl Plan {
     /// The search of each cell.
     pub fn searches(&self) -> impl Iterator<Item = Search> {
         (0..self.cells.len()).map(|cell| self.search_of(cell))
+    }
+
+    /// The situation that a run takes, if any. Each shard takes them equally often.
+    pub fn situation_of(&self, run: u64) -> Option<String> {
+        let index = run / self.cells.len() as u64 / self.shard.of;
+        situations::of_run(self.situations.get(&self.cell_of(run))?, index, self.seed_of(run))
     }
 
     pub fn draws_pace(&self, cell: usize) -> bool {
@@ -367,6 +378,7 @@ impl Plan {
             self.base.as_ref().map(|it| &it.versions) == other.base.as_ref().map(|it| &it.versions);
         let has_same_cells = (&self.cells, &self.profiles) == (&other.cells, &other.profiles);
         let has_same_search = self.searches().eq(other.searches())
+            && self.situations == other.situations
             && (self.guided.is_empty() || self.heuristics_off == other.heuristics_off);
 
         has_same_runs && has_same_limits && has_same_builds && has_same_cells && has_same_search

@@ -256,7 +256,9 @@ fn prepare(arguments: &Arguments, known: Known) -> Result<Soak, String> {
     let searches = searches(arguments, &prepared, limits)?;
     let cells_of = |search| (0..searches.len()).filter(|cell| searches[*cell] == search).collect();
     let profiles = searches.iter().zip(&prepared).map(|(search, it)| search.profile(it, &given));
+    let situations = prepared.iter().map(|it| Search::situations(arguments.search, it, &given));
     let has_thresholds = limits.names().next().is_some();
+    let is_used = |(_, names): &(usize, Vec<String>)| !names.is_empty() && !has_thresholds;
 
     let requested = Plan {
         format: PLAN_FORMAT,
@@ -269,7 +271,8 @@ fn prepare(arguments: &Arguments, known: Known) -> Result<Soak, String> {
         guided: cells_of(Search::Guided),
         episodes: cells_of(Search::Episodes),
         sequences: cells_of(Search::Sequences),
-        profiles: profiles.enumerate().filter(|it| !it.1.is_empty() && !has_thresholds).collect(),
+        profiles: profiles.enumerate().filter(is_used).collect(),
+        situations: situations.enumerate().filter(is_used).collect(),
         // The base shows which bugs are open, and an entry could hide a regression.
         known_bugs: if base.is_some() { Vec::new() } else { known_bugs(&cells, &prepared) },
         base,

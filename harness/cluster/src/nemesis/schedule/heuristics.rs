@@ -66,6 +66,8 @@ heuristics! {
     // The SQL client.
     Rounds "rounds" true,
     OnlyRounds "only-rounds" false,
+    // Some runs of a search take a case of the Raft suite: see `run::situation`.
+    Situations "situations" true,
 }
 
 impl Heuristic {
@@ -122,6 +124,13 @@ impl Heuristics {
     pub fn has(self, heuristic: Heuristic) -> bool {
         self.0 & 1 << heuristic as u32 != 0
     }
+}
+
+/// Whether a name lets the seed draw the size, the load or the faults of its run.
+pub fn is_marker(name: &str) -> bool {
+    let is_slow =
+        [Heuristic::LongFaults, Heuristic::PlainFaults].iter().any(|it| it.name() == name);
+    name.starts_with("drawn-") || is_slow
 }
 
 /// The names of all heuristics.

@@ -203,6 +203,7 @@ impl RunJob {
                     setup.on_both(place.cell, prepared, running, |it| it.compare(run)).flatten();
             }
             if let Some(run) = repeated.runs.first().filter(|_| place.run < Record::FIRST_RETRY) {
+                let own = own.filter(|_| proposal.origin.situation.is_none());
                 reached = own.and_then(|own| guide::reached(run, &own));
                 if let RunResult::Judged(verdict) = &run.result
                     && matches!(verdict.verdict, Overall::Valid | Overall::Violation)
@@ -247,7 +248,8 @@ fn record_of(finished: &Finished, place: Place, origin: &Origin, limits: Thresho
     let syscalls = finished.stats.map(|it| it.syscalls).filter(|it| *it > 0 && !record.cut_short);
     let is_dense = origin.stage.is_some_and(|it| it != judge::triage::origin::Stage::Recoveries);
     let has_episodes = !origin.episodes.is_empty();
-    record.work = syscalls.filter(|_| !is_dense).map(|syscalls| Work { syscalls, has_episodes });
+    let is_ordinary = !is_dense && origin.situation.is_none();
+    record.work = syscalls.filter(|_| is_ordinary).map(|syscalls| Work { syscalls, has_episodes });
     // Such a run has done all its work, but has tested as little.
     record.cut_short |= matches!(&finished.result, crate::run::RunResult::Judged(it) if crate::soak::tally::unexamined::is_most(it));
     record.cost_ms = observe::cost_ms(finished);

@@ -22,9 +22,9 @@ use super::stages;
 use crate::capacity::{Gauge, Machine};
 use crate::change::pairs::Compared;
 use crate::executor::{self, Strategy};
-use crate::guide::{Origin, Proposal, Search, is_scripted};
+use crate::guide::{Origin, Proposal, Search};
 use crate::known_file::today;
-use crate::run::{FileStamps, RunResult, storage_problem};
+use crate::run::{FileStamps, RunResult, is_scripted, storage_problem};
 use crate::soak::reports::summary::{Problem, State, Summary};
 use crate::soak::store::log::{AttributionRecord, Omitted, Record};
 use crate::soak::store::{self, FirstFailure, Store};
@@ -350,6 +350,7 @@ impl<D> Scheduler<'_, D> {
             &self.store.tally().cells[cell].work_limit[usize::from(!origin.episodes.is_empty())];
         work_limit.limit().filter(|_| {
             origin.stage != Some(Stage::Rounds)
+                && origin.situation.is_none()
                 && self.store.plan().cells[cell].scenario.wall_limit.is_none()
         })
     }
@@ -418,6 +419,10 @@ impl<D> Scheduler<'_, D> {
     /// Chooses a run. `fresh` is the run without a search.
     fn propose(&mut self, run: u64, fresh: Origin) -> NextRun {
         let (plan, seed) = (self.store.plan(), fresh.seed);
+        if let situation @ Some(_) = plan.situation_of(run) {
+            return NextRun::undamped(Origin { situation, ..fresh });
+        }
+
         let (cell, index) = (plan.cell_of(run), run / plan.cells.len() as u64);
         let prepared = &self.setup.prepared[cell];
         let is_free = !is_scripted(prepared.scenario()) && plan.search_of(cell) != Search::Guided;

@@ -40,6 +40,7 @@ impl FirstRun {
         let folder = match self.origin.as_ref()? {
             origin if !origin.episodes.is_empty() => "episodes",
             origin if !origin.omitted.is_empty() || !origin.damped.is_empty() => "damped",
+            origin if origin.situation.is_some() => "situations",
             origin if origin.stage.is_some() => "stages",
             _ => "branches",
         };

@@ -5,15 +5,18 @@
 //! is one-way or not transitive, so without the system's own promise such a case only reports.
 
 use protocol::NodeId;
+use protocol::trace::Head;
 use results::link::Link;
 use results::{FaultEvent, FaultOp};
 
+use super::reached::{Outcome, Reached, Situation, reached, require, stalled_if_promised};
 use super::record::{Period, Record};
 use super::script::MARKS;
-use super::situations::{Outcome, Reached, Situation, reached, require};
 
 /// This many writes fill the window of appends of common libraries.
 const PIPELINE_MIN: usize = 300;
+/// This many writes are more than a run with random faults usually gives to one leader.
+const MISSED_MIN: usize = 100;
 
 /// The decisive fault of a run.
 struct Fault<'a> {
@@ -69,12 +72,64 @@ fn injection(record: &Record, nth: u32) -> Option<&FaultEvent> {
 
 fn under_partial_partition(record: &Record, fault: &Fault<'_>, what: String) -> Reached {
     let evidence = format!("{what}, {}", fault.describe_progress(record));
-    if record.promises_partial_partitions {
+    if record.promises.partial_partitions {
         return reached(evidence);
     }
 
     let evidence = format!("{evidence}; `promises.partial_partitions` would demand progress");
     Ok(Situation { evidence, outcome: Outcome::Avoided })
+}
+
+pub fn deposed_leader(record: &Record) -> Reached {
+    let (fault, paused) = (Fault::of(record)?, record.mark(1)?);
+    require(fault.links_to_leader() + 1 == record.nodes.len(), "the fault missed the leader")?;
+
+    let written = *fault.writes(record).last().ok_or("no other leader acknowledged a write")?;
+    let successor = record.leaders().find(|it| paused.contains(&it.t_ns) && it.t_ns < written);
+    let successor = successor.ok_or("no successor was elected during the pause")?;
+    reached(format!(
+        "{} resumed after {} had won term {}",
+        fault.leader, successor.node, successor.term
+    ))
+}
+
+pub fn absent_follower(record: &Record) -> Reached {
+    let fault = Fault::of(record)?;
+    let follower = injection(record, 0).and_then(|event| event.targets.first());
+    let follower =
+        follower.filter(|node| *node != fault.leader).ok_or("the fault hit the leader")?;
+
+    let count = fault.writes(record).len();
+    require(count >= MISSED_MIN, "too few writes succeeded meanwhile")?;
+    reached(format!("{follower} missed {count} writes"))
+}
+
+pub fn large_values(record: &Record) -> Reached {
+    let count = Fault::of(record)?.writes(record).len();
+    require(count > 1, "too few large writes succeeded")?;
+    reached(format!("{count} large writes succeeded while one follower was cut off"))
+}
+
+pub fn stable_leader(record: &Record) -> Reached {
+    let writes = Vec::from_iter(record.served("write", &(0..=i64::MAX)).map(|it| it.time));
+    require(writes.len() >= MISSED_MIN, "too few writes succeeded")?;
+    let period = writes[0]..=writes[writes.len() - 1];
+
+    if let Some(Head { node, term, .. }) = record.leaders().find(|it| period.contains(&it.t_ns)) {
+        let evidence = format!("{node} won term {term}, although there was no fault");
+        return Ok(Situation { evidence, outcome: Outcome::Stalled });
+    }
+
+    // A request that precedes the first write may have found no leader.
+    let settled = writes[0] + record.op_timeout_ns as i64;
+    if let Some(operation) = record.unanswered().find(|it| it.time > settled) {
+        let evidence = format!("a {} got no reply, although the leader was stable", operation.f);
+        return stalled_if_promised(record.promises.replies, "replies", &evidence);
+    }
+    reached(format!(
+        "one leader acknowledged {} writes, and each request got a reply",
+        writes.len()
+    ))
 }
 
 pub fn leader_sends_only(record: &Record) -> Reached {

@@ -1,4 +1,4 @@
-//! Decides from a run's records whether it reached the situation of its `conform --raft` case, such
+//! Decides from a run's records whether it reached the situation of its staged case, such
 //! as figure 8 of the Raft paper.
 //!
 //! A script may miss its intended effect, and a run that missed the situation must not count as a
@@ -51,6 +51,17 @@ fn violated_if(is_violation: bool, evidence: String) -> Reached {
     Ok(Situation {
         evidence,
         outcome: if is_violation { Outcome::Violated } else { Outcome::Held },
+    })
+}
+
+/// A lack of progress, which is a failure only under the promise with this key.
+pub fn stalled_if_promised(is_promised: bool, key: &str, evidence: &str) -> Reached {
+    Ok(match is_promised {
+        true => Situation { evidence: evidence.to_owned(), outcome: Outcome::Stalled },
+        false => Situation {
+            evidence: format!("{evidence}; `promises.{key}` would forbid that"),
+            outcome: Outcome::Avoided,
+        },
     })
 }
 
@@ -637,10 +648,33 @@ pub fn first_read(record: &Record) -> Reached {
     let last_write = record.history.iter().rfind(|it| it.f == "write" && it.time < asked);
     require(last_write.is_some_and(|it| it.phase == "ok"), "the last write was not acknowledged")?;
 
-    // A client must retry anyway, so Raft promises no answer.
-    let is_served = record.served("read", &period).next().is_some();
-    let result = if is_served { "it was served" } else { "it was not served" };
-    reached(format!(
-        "{node} got a read in term {term} while it knew of {known} of {committed} committed entries, and {result}"
-    ))
+    let what = format!(
+        "{node} got a read in term {term} while it knew of {known} of {committed} committed entries"
+    );
+    if record.served("read", &period).next().is_some() {
+        return reached(format!("{what}, and served it"));
+    }
+
+    // A client must retry anyway, so Raft itself promises no answer.
+    let is_stable = record.leading(2, *period.end()).is_some_and(|it| it.term == *term);
+    if is_stable && record.unanswered().any(|it| it.time > asked && it.f == "read") {
+        let evidence = format!("{what}, and never answered it");
+        return stalled_if_promised(record.promises.replies, "replies", &evidence);
+    }
+    reached(format!("{what}, and did not serve it"))
+}
+
+pub fn removed_node(record: &Record) -> Reached {
+    let (period, removed) = (record.mark(0)?, record.id(5));
+    record.mark(1).map_err(|_| "the node was not removed")?;
+    let leader = record.leading(1, *period.start()).ok_or("the leader changed too early")?;
+    let knows = record.at(5, *period.end()).end() >= record.at(1, *period.start()).end();
+    require(!knows, "the node did not miss the entry that removed it")?;
+
+    let what = format!("{removed} was removed without its knowledge, and {}", leader.node);
+    if record.leads_at(leader, *period.end()) {
+        return reached(format!("{what} led for 10 more election timeouts"));
+    }
+    let evidence = format!("{what} was deposed when it returned");
+    stalled_if_promised(record.promises.partial_partitions, "partial_partitions", &evidence)
 }

@@ -1,4 +1,4 @@
-//! Builds the faults and operations of a `conform --raft` scenario as a sequence of stages.
+//! Builds the faults and operations of a situation as a sequence of stages.
 //!
 //! A stage connects some nodes and pauses the others, for a time or until a trace event. That lets
 //! `steering` choose who wins an election and who gets an entry, from outside the nodes. Durations
@@ -10,8 +10,9 @@ use cluster::nemesis::schedule::stage::{ASK, STAGE};
 use protocol::NodeId;
 use protocol::launch::Timing;
 use results::script::{Roles, ScriptedFault, ScriptedOp};
-use results::{PartialSettings, Span};
+use results::{Settings, Span};
 use serde_json::{Value as Json, json};
+use workloads::random::Stream;
 
 pub type Node = usize;
 pub const ALL: [Node; 5] = [1, 2, 3, 4, 5];
@@ -23,6 +24,9 @@ pub const LATENCY: Duration = Duration::from_millis(5);
 const CLIENTS: usize = 32;
 /// The number of times that the voters are paused so that a candidate gets the highest term.
 const ROUNDS: usize = 4;
+
+/// A variation multiplies the length of each stage by one of these.
+const STRETCHES: [f64; 6] = [0.7, 0.85, 1.0, 1.0, 1.0, 1.3];
 
 /// The first ids of the faults of [`Script::mark`] and [`Script::expect`].
 pub const MARKS: u32 = 10_000;
@@ -90,6 +94,8 @@ pub struct Script {
     pub attempt: u64,
     /// `cut` or `block`.
     effect: &'static str,
+    /// In a variation, draws the lengths of the stages.
+    stretches: Option<Stream>,
     now: Duration,
     faults: Vec<ScriptedFault>,
     operations: Vec<ScriptedOp>,
@@ -105,10 +111,17 @@ impl Script {
             // Some transports reconnect slowly after a reset; others deliver stale data once a
             // blocked connection resumes.
             effect: if attempt % 4 < 2 { "cut" } else { "block" },
+            stretches: None,
             now: Duration::ZERO,
             faults: Vec::new(),
             operations: Vec::new(),
         }
+    }
+
+    /// Lets the seed choose which node plays which part, and how long each stage lasts.
+    pub fn varied(mut self, seed: u64) -> Script {
+        Stream::new(seed, "parts").at(0).shuffle(&mut self.nodes);
+        Script { stretches: Some(Stream::new(seed, "stages")), ..self }
     }
 
     /// Lets only the events of this Raft group end a stage.
@@ -172,8 +185,11 @@ impl Script {
 
     /// Lets time pass while all nodes except `running` are paused.
     fn run(&mut self, running: &[Node], timeouts: f64) {
-        let (since, length) = (self.now, self.duration(timeouts));
+        let draw = self.stretches.as_ref().map(|it| it.at(self.faults.len() as u64));
+        let stretch = draw.and_then(|mut it| it.pick(&STRETCHES)).unwrap_or(&1.0);
+        let (since, length) = (self.now, self.duration(timeouts * stretch));
         self.now += length;
+
         for node in ALL.into_iter().filter(|node| !running.contains(node)) {
             let targets = vec![self.id(node)];
             let is_its = |it: &&mut ScriptedFault| it.kind == "pause-one" && it.targets == targets;
@@ -331,6 +347,14 @@ impl Script {
         self.delay(since, self.links([link].into_iter()), self.duration(timeouts));
     }
 
+    /// Runs stages with this additional delay on all links, as a decisive step.
+    pub fn slowing(&mut self, by: Duration, stages: impl FnOnce(&mut Self)) {
+        let since = self.now;
+        stages(self);
+        self.delay(since, self.links(pairs(&ALL)), by);
+        self.mark();
+    }
+
     fn delay(&mut self, since: Duration, links: Vec<String>, by: Duration) {
         let by = Span(by);
         let params =
@@ -387,7 +411,7 @@ impl Script {
     }
 
     /// Heals the cluster and writes, so that all logs must converge.
-    pub fn finish(mut self, base: PartialSettings) -> PartialSettings {
+    pub fn finish(mut self, base: Settings) -> Settings {
         for node in [2, 3, 4] {
             self.hold(only(&ALL), 1.5);
             self.write(node, 1);
@@ -395,10 +419,13 @@ impl Script {
         self.hold(only(&ALL), 1.0);
         self.delay(Duration::ZERO, self.links(pairs(&ALL)), LATENCY);
         self.faults.sort_by_key(|fault| fault.at.0);
-        update!(PartialSettings {
-            clients: Some(self.operations.len().min(CLIENTS) as u32),
-            op_timeout: Some(Span(self.duration(1.0))),
-            time_limit: Some(Span(self.now)),
+        update!(Settings {
+            nodes: ALL.len() as u32,
+            clients: self.operations.len().min(CLIENTS) as u32,
+            op_timeout: Span(self.duration(1.0)),
+            time_limit: Span(self.now),
+            min_ok: 1,
+            faults: Vec::new(),
             fault: self.faults,
             op: self.operations,
             ..base

@@ -1,14 +1,14 @@
-//! The table of the scenarios of `conform --raft`, such as figure 8 of the Raft paper: the features
-//! that each needs from the system, and the rule of Raft that it tests.
+//! The table of situations: the features that each needs from the system, and the rule of Raft that
+//! it tests.
 
 use super::load::{self, Load};
+use super::reached::{self, Reached};
 use super::record::Record;
-use super::script::Script;
-use super::situations::{self, Reached};
+use super::script::{ALL, Script};
 use super::{progress, steering};
 use Need::{
-    Compaction, Durability, EarlyStart, Membership, Nodes, Reordering, Snapshots, Tolerance,
-    Transfer,
+    Compaction, Durability, EarlyStart, HighRate, LargeValues, Membership, Nodes, Reordering,
+    Snapshots, Tolerance, Transfer,
 };
 
 /// An optional capability of a system, or a setting of the runs.
@@ -31,6 +31,10 @@ pub enum Need {
     Compaction(u64),
     /// The script begins before the first election, where the backend allows it.
     EarlyStart,
+    /// The case sets the rate of operations, and the length of the run.
+    HighRate,
+    /// The nodes take any JSON as a value.
+    LargeValues,
 }
 
 /// Scripts a scenario. The flag selects the second variation instead of the first.
@@ -52,20 +56,34 @@ pub struct Case {
 }
 
 impl Case {
-    /// The size of its cluster, unless that is the usual one.
+    pub fn is_staged(&self) -> bool {
+        matches!(self.steering, Steering::Stages(_))
+    }
+
+    /// The size of its cluster, if it needs a particular one.
     pub fn nodes(&self) -> Option<u32> {
-        self.needs.iter().find_map(|need| match need {
+        let mut counts = self.needs.iter().filter_map(|need| match need {
             Need::Nodes(count) => Some(*count),
             _ => None,
-        })
+        });
+        counts.next().or(self.is_staged().then_some(ALL.len() as u32))
     }
+}
+
+/// # Errors
+/// No case has this id. The message lists those that exist.
+pub fn named(id: &str) -> Result<&'static Case, String> {
+    CASES.iter().find(|case| case.id == id).ok_or_else(|| {
+        let known = Vec::from_iter(CASES.iter().map(|case| case.id));
+        format!("no scenario `{id}`: there are {}", known.join(", "))
+    })
 }
 
 const APPEND: Need = Need::Event("append");
 const VOTE: Need = Need::Event("vote");
 
-/// A staged case has a function of its name in [`steering`] and in [`situations`], and a case under
-/// load has one in [`load`] and in [`progress`].
+/// A staged case has a function of its name in `steering` and in [`reached`], and a case under
+/// load has one in [`load`] and in `progress`.
 macro_rules! cases {
     (
         $($name:ident $id:literal [$($need:expr),*] $title:literal $rule:literal;)*
@@ -78,7 +96,7 @@ macro_rules! cases {
                 title: $title,
                 needs: &[Need::Event("leader"), $($need),*],
                 steering: Steering::Stages(steering::$name),
-                reached: situations::$name,
+                reached: reached::$name,
                 rule: $rule,
             },)*
             $(Case {
@@ -144,8 +162,22 @@ cases! {
         "An installed snapshot is durable, and replaces the state machine (Raft paper, figure 13).";
     first_read "first-read" [Need::Event("commit")] "a new leader receives a read before its first commit"
         "A leader commits an entry of its own term before it serves a read (Raft paper, 8).";
+    removed_node "removed-node" [Membership] "a node campaigns, unaware of its removal"
+        "A node that hears from a leader grants no vote within the minimum election timeout (Raft dissertation, 4.2.3).";
 
     @under_load
+    deposed_leader "deposed-leader" [Tolerance] "a leader is paused, and resumes in isolation"
+        "A leader confirms its leadership with a majority before it serves a read (Raft paper, 8).";
+    absent_follower "absent-follower" [Tolerance, HighRate] "a follower misses many writes"
+        "A leader retries AppendEntries indefinitely, until all followers store all entries (Raft paper, 5.3).";
+    large_values "large-values" [Tolerance, LargeValues] "a follower catches up on large entries"
+        "A leader sends entries or a snapshot until the follower has its whole log (Raft paper, 5.3 and 7).";
+    full_pipeline "full-pipeline" [HighRate] "a follower's replies are late under a high load"
+        "A leader that pipelines its entries retries them if their replies time out (Raft dissertation, 10.2.2).";
+    nine_nodes "nine-nodes" [Nodes(9)] "five of nine nodes lose their leader"
+        "Any majority can elect a leader and commit entries (Raft paper, 2).";
+    stable_leader "stable-leader" [HighRate] "a healthy cluster is under a high load"
+        "A leader stays in office while its heartbeats arrive (Raft paper, 5.2).";
     leader_sends_only "leader-sends-only" [Tolerance] "a leader can send, but receives nothing"
         "A leader steps down if no majority answers it within an election timeout (Raft dissertation, 6.2).";
     follower_sends_only "follower-sends-only" [Tolerance] "a follower can send, but receives nothing"
@@ -154,8 +186,4 @@ cases! {
         "A node that hears from a leader grants no vote within the minimum election timeout (Raft dissertation, 4.2.3).";
     absent_successor "absent-successor" [Tolerance, Transfer] "leadership is transferred to an isolated node"
         "A leader aborts a transfer after about an election timeout, and accepts requests again (Raft dissertation, 3.10).";
-    full_pipeline "full-pipeline" [] "a follower's replies are late under a high load"
-        "A leader that pipelines its entries retries them if their replies time out (Raft dissertation, 10.2.2).";
-    nine_nodes "nine-nodes" [Nodes(9)] "five of nine nodes lose their leader"
-        "Any majority can elect a leader and commit entries (Raft paper, 2).";
 }

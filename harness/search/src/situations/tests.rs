@@ -4,8 +4,8 @@ use results::{FaultEvent, FaultOp};
 use serde_json::json;
 
 use super::cases::CASES;
+use super::reached::{Outcome, disruptive_rejoin, figure_8};
 use super::record::Record;
-use super::situations::{Outcome, disruptive_rejoin, figure_8};
 
 fn trace(record: &mut Record, node: &str, term: u64, kind: impl Into<TraceKind>) {
     let seq = record.events.len() as u64;
@@ -66,5 +66,19 @@ fn disruption_is_a_violation_only_after_repeated_elections_despite_pre_vote() {
         trace(&mut record, "n2", last_term, step("follower"));
         trace(&mut record, "n1", last_term, step("follower"));
         assert_eq!(disruptive_rejoin(&record).unwrap().outcome == Outcome::Violated, expected);
+    }
+}
+
+#[test]
+fn a_search_takes_each_offered_situation_and_mostly_none() {
+    let all = Vec::from_iter(CASES.iter().map(|case| case.id.to_owned()));
+    let loaded = CASES.iter().filter(|case| !case.is_staged()).map(|case| case.id.to_owned());
+
+    for offered in [all, loaded.collect(), Vec::new()] {
+        let taken = Vec::from_iter((0..4_000).filter_map(|run| super::of_run(&offered, run, run)));
+        assert!(taken.len() < 600, "{}", taken.len());
+        assert!(offered.iter().all(|id| taken.contains(id)));
+        assert!(taken.iter().all(|id| offered.contains(id)));
+        assert!(taken.first().is_none_or(|id| id == "deposed-leader"));
     }
 }

@@ -1,11 +1,12 @@
 //! A run's records, and the logs, votes and elections reconstructed from its traces.
 //!
-//! `situations` queries them to decide whether a run of `conform --raft` reached the intended case.
+//! `reached` and `progress` query them to decide whether a run reached the intended situation.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use checker::invariants::TraceItem;
+use cluster::system::Promises;
 use protocol::NodeId;
 use protocol::trace::{Entry, Head, Leader, TraceEvent, TraceKind};
 use results::fault_group::Group;
@@ -29,6 +30,15 @@ pub struct Operation {
     pub phase: String,
     pub f: String,
     pub node: Option<NodeId>,
+    #[serde(default)]
+    pub error: serde_json::Value,
+}
+
+/// The promises that hold with the options of a run.
+#[derive(Clone, Copy, Default)]
+pub struct Promised {
+    pub partial_partitions: bool,
+    pub replies: bool,
 }
 
 /// A period of a run, in nanoseconds.
@@ -63,9 +73,9 @@ pub struct Record {
     pub history: Vec<Operation>,
     /// Whether the option `pre_vote` is on.
     pub has_pre_vote_option: bool,
-    /// Whether the check `availability` demanded progress under partial partitions.
-    pub promises_partial_partitions: bool,
+    pub promises: Promised,
     pub election_timeout_ns: u64,
+    pub op_timeout_ns: u64,
 }
 
 impl Record {
@@ -74,6 +84,7 @@ impl Record {
         run: &RunDir,
         nodes: &[NodeId],
         group: Option<&String>,
+        promises: &Promises,
     ) -> Result<Record, results::Error> {
         let manifest = cluster::manifest::Manifest::read(&run.manifest())?;
         let groups = Observed::read(run, &manifest)?.unwrap_or_default().groups;
@@ -108,11 +119,12 @@ impl Record {
             faults: read_fault_log(&run.faults())?.records,
             history: read_json_log(&run.history(), "operation")?.records,
             has_pre_vote_option: options.get("pre_vote").is_some_and(|it| *it == true || *it == 1),
-            promises_partial_partitions: manifest
-                .internal
-                .availability
-                .is_some_and(|terms| terms.partial_partitions),
+            promises: Promised {
+                partial_partitions: promises.serves_in_partial_partitions(options),
+                replies: promises.answers_each_request(options),
+            },
             election_timeout_ns: manifest.election_timeout_ms_max() * 1_000_000,
+            op_timeout_ns: manifest.scenario.op_timeout.0.as_nanos() as u64,
         })
     }
 
@@ -131,12 +143,22 @@ impl Record {
         Some(time(FaultOp::Inject)?.time as i64..=time(FaultOp::Heal)?.time as i64)
     }
 
+    /// The period of the script's `nth` decisive step.
+    pub fn period_of_mark(&self, nth: u32) -> Option<Period> {
+        self.period(MARKS + nth)
+    }
+
+    /// A node that has traced nothing.
+    pub fn node_without_replica(&self) -> Option<&NodeId> {
+        self.nodes.iter().find(|node| self.of(node).next().is_none())
+    }
+
     /// The period of the script's `nth` decisive step, unless it is a fault without effect. A stage
     /// needs no effect, since it matters for the links that it leaves open.
     pub fn mark(&self, nth: u32) -> Result<Period, &'static str> {
         let mut events = self.faults.iter().filter(|it| it.id == u64::from(MARKS + nth));
         let counts = events.any(|it| it.shows_effect() || it.group() == Some(Group::Partition));
-        self.period(MARKS + nth).filter(|_| counts).ok_or("the decisive fault had no effect")
+        self.period_of_mark(nth).filter(|_| counts).ok_or("the decisive fault had no effect")
     }
 
     /// The state of a node after its events up to a time.
@@ -175,6 +197,11 @@ impl Record {
         self.history
             .iter()
             .filter(move |it| it.phase == "ok" && it.f == f && period.contains(&it.time))
+    }
+
+    /// The operations whose clients timed out.
+    pub fn unanswered(&self) -> impl Iterator<Item = &Operation> {
+        self.history.iter().filter(|it| it.error == "timeout")
     }
 
     /// The elections that were won.

@@ -1,4 +1,4 @@
-//! The scripts of `conform --raft`: for each case, the partitions, crashes and operations that
+//! The staged scripts: for each case, the partitions, crashes and operations that
 //! steer five nodes into its situation.
 //!
 //! Implementations differ, for example in PreVote, so most scripts have two variations. The flag
@@ -490,5 +490,18 @@ pub fn first_read(script: &mut Script, also_writes: bool) {
         script.write_key(2, FRESH_KEY);
     }
     script.hold(star(2, &[3, 4]), 1.0);
+    script.mark();
+}
+
+pub fn removed_node(script: &mut Script, is_idle: bool) {
+    script.establish(1);
+    script.reconfiguring(1, &[1, 2, 3, 4], |script| {
+        script.hold(only(&[1, 2, 3, 4]), 3.0);
+        script.write(1, usize::from(!is_idle));
+
+        // Node 5 cannot learn of its removal from the leader.
+        script.hold(groups(&[&[1, 2, 3, 4], &[2, 3, 4, 5]]), 10.0);
+        script.mark();
+    });
     script.mark();
 }

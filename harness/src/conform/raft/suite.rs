@@ -1,0 +1,212 @@
+//! Builds and executes the single runs of the Raft suite, on one system.
+
+use std::collections::BTreeSet;
+
+use anyhow::bail;
+use cluster::system::options::{Draws, Values};
+use protocol::NodeId;
+use results::scenario::Mode;
+use results::{CheckVerdict, Overall, PartialSettings, RunDir, RunVerdict, Settings};
+use search::frontend::usage;
+use search::launcher::Unwatched;
+use search::run::{self, Prepared, RunResult, UsageError};
+use search::situations::cases::{Case, Need, Steering};
+use search::situations::load::Load;
+use search::situations::record::Record;
+use search::situations::script::{self, Script, Terms};
+
+use crate::conform::{Request, Row, Status};
+
+pub struct Suite<'a> {
+    pub request: &'a Request<'a>,
+    /// Its scenario has the settings that all runs share.
+    pub prepared: Prepared,
+    pub terms: Terms,
+    /// The Raft group that the scripts steer.
+    group: Option<String>,
+}
+
+/// A run that was judged.
+pub struct Attempt {
+    pub dir: RunDir,
+    pub verdict: RunVerdict,
+    pub record: Record,
+}
+
+/// The nodes of a run never became ready.
+#[derive(Debug, thiserror::Error)]
+#[error("{why}")]
+pub struct NeverServed {
+    pub why: String,
+    pub dir: RunDir,
+}
+
+impl<'a> Suite<'a> {
+    pub fn new(request: &'a Request<'a>, scenario: PartialSettings) -> anyhow::Result<Self> {
+        let mut base = update!(PartialSettings {
+            nodes: Some(script::ALL.len() as u32),
+            workload: Some("register".to_owned()),
+            faults: Some(Vec::new()),
+            trace: Some(true),
+            min_ok: Some(1),
+            ..scenario
+        });
+
+        let prepared = request.frontend.prepare(run::resolve(base.clone()).map_err(usage)?)?;
+        let system = prepared.declarations().0;
+        if *system.family() != checker::families::raft::FAMILY {
+            let family = &system.model.family;
+            return Err(usage(format!("--raft is not for systems of the family {family}")).into());
+        }
+
+        base.mode = base.mode.or(prepared.offers_lockstep().then_some(Mode::Lockstep));
+        let prepared = prepared.for_scenario(run::resolve(base).map_err(usage)?)?;
+        Ok(Suite { request, terms: prepared.script_terms(), prepared, group: None })
+    }
+
+    pub fn base(&self) -> &Settings {
+        self.prepared.scenario()
+    }
+
+    pub fn is_interrupted(&self) -> bool {
+        self.request.interrupts.was_signalled()
+    }
+
+    fn nodes(&self, count: u32) -> Vec<NodeId> {
+        self.prepared.declarations().0.nodes(count)
+    }
+
+    /// Steers the busiest Raft group of this run from now on.
+    pub fn follow_group(&mut self, record: &Record) -> Result<(), UsageError> {
+        self.group.clone_from(&record.group);
+        match (&self.group, record.node_without_replica()) {
+            (Some(group), Some(node)) => Err(usage(format!(
+                "the suite needs the busiest Raft group on all five nodes, but {node} has no replica of {group:?}"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// `events` has the kinds of trace event that a healthy cluster wrote.
+    pub fn lacks(&self, need: Need, events: &BTreeSet<&str>) -> Option<String> {
+        match need {
+            Need::Event(ev) if events.contains(ev) => None,
+            Need::Event(ev) => {
+                Some(format!("state lines, or the trace event `{ev}` (PROTOCOL.md)"))
+            }
+            Need::Nodes(_) if self.group.is_some() => Some("one Raft group".to_owned()),
+            need => self.prepared.lacks(need),
+        }
+    }
+
+    pub fn script(&self, variation: u64) -> Script {
+        Script::new(self.nodes(self.base().nodes), self.terms, variation)
+            .of_group(self.group.clone())
+    }
+
+    /// The scenario of a case. Options have the values that the user or the case needs, else those
+    /// of `varied`, else their defaults.
+    pub fn scenario(
+        &self,
+        case: &Case,
+        variation: u64,
+        varied: &Values,
+    ) -> Result<Settings, UsageError> {
+        let is_second = variation % 2 == 1;
+        let nodes = case.nodes().unwrap_or(self.base().nodes);
+        let base = update!(Settings { nodes, ..self.base().clone() });
+
+        match case.steering {
+            Steering::Stages(steer) => {
+                let mut script = self.script(variation);
+                steer(&mut script, is_second);
+                Ok(self.with_options(self.prepared.staged(case, script, base), varied))
+            }
+            Steering::Load(steer) => {
+                let mut load = self.load(self.with_options(base, varied))?;
+                steer(&mut load, is_second);
+                Ok(load.finish())
+            }
+        }
+    }
+
+    fn with_options(&self, run: Settings, varied: &Values) -> Settings {
+        let mut given = varied.clone();
+        given.extend(run.options.clone());
+        let options = self.prepared.nodes_options().settle(&given, 0, Draws::Nothing);
+        update!(Settings { options, ..run })
+    }
+
+    fn load(&self, base: Settings) -> Result<Load, UsageError> {
+        let base = Load::demanding(base);
+        let prepared = self.prepared.for_scenario(base.clone())?;
+        let terms = prepared.availability(0).expect("the scenario has `availability`");
+
+        let nodes = self.nodes(base.nodes);
+        Ok(Load::of_suite(base, nodes, self.prepared.election_timeout(), terms))
+    }
+
+    /// Runs a scenario with the user's seed plus `offset`.
+    ///
+    /// # Errors
+    /// [`NeverServed`], a [`UsageError`], or the harness has failed.
+    pub fn try_run(&self, scenario: Settings, offset: u64) -> anyhow::Result<Attempt> {
+        let Request { runtime, out, interrupts, .. } = self.request;
+        let seed = scenario.seed.unwrap_or_default().wrapping_add(offset);
+        let nodes = self.nodes(scenario.nodes);
+        let prepared =
+            self.prepared.for_scenario(update!(Settings { seed: Some(seed), ..scenario }))?;
+        let finished =
+            runtime.block_on(prepared.run(seed, out, interrupts.receiver(seed), &mut Unwatched))?;
+
+        let (dir, verdict) = match finished.result {
+            RunResult::Judged(verdict) => (finished.run_dir, *verdict),
+            RunResult::NeverServed(why) => bail!(NeverServed { why, dir: finished.run_dir }),
+            RunResult::Unsupported(why) => return Err(usage(why).into()),
+        };
+        if let (Overall::HarnessFailure, Some(failure)) =
+            (verdict.verdict, verdict.harness_failures.first())
+        {
+            bail!("{}: {} ({})", failure.during, failure.reason, dir.path().display());
+        }
+
+        let promises = &prepared.declarations().0.promises;
+        let record = Record::read(&dir, &nodes, self.group.as_ref(), promises)?;
+        Ok(Attempt { record, dir, verdict })
+    }
+
+    /// Like [`Suite::try_run`], but nodes that never serve are a [`UsageError`].
+    pub fn run(&self, scenario: Settings, offset: u64) -> anyhow::Result<Attempt> {
+        self.try_run(scenario, offset).map_err(|error| match error.downcast::<NeverServed>() {
+            Ok(never_served) => usage(never_served.why).into(),
+            Err(error) => error,
+        })
+    }
+}
+
+impl Attempt {
+    /// The checks with this result, and the reason of the first such check.
+    pub fn finding(&self, result: CheckVerdict) -> Option<String> {
+        let checks = || self.verdict.checks.iter().filter(|check| check.verdict == result);
+        let first = checks().next()?;
+        let names: Vec<&str> = checks().map(|check| check.name.as_str()).collect();
+        Some(format!(
+            "{} ({}): {}",
+            result.as_str(),
+            names.join(", "),
+            first.headline().unwrap_or(&first.reason)
+        ))
+    }
+
+    /// The row of a run that belongs to no case, if it has a violation.
+    pub fn failure(&self, id: &str, title: &str) -> Option<Row> {
+        Some(Row {
+            id: id.to_owned(),
+            title: title.to_owned(),
+            status: Status::Fail,
+            detail: self.finding(CheckVerdict::Violation)?,
+            fix: None,
+            run_dir: Some(self.dir.path().to_owned()),
+        })
+    }
+}
