@@ -96,6 +96,11 @@ def execute(command: list[str], limit_s: float | None, **keywords: Any) -> tuple
         return process.returncode, output
 
 
+def passes(command: str, code: int) -> bool:
+    """The suite as a whole passes although one of its cases is not reached."""
+    return code == 0 or (code == 3 and "--raft" in command)
+
+
 @dataclass
 class Bench:
     whitewater: str
@@ -128,19 +133,18 @@ class Bench:
         return cached(self.directory / f"{name}.json", measure)
 
     def noticed(self, name: str, command: str, group: list[str]) -> dict[str, str]:
-        """The mutants of a group that a command notices alone, each with `violation` or `undecided`."""
+        """The mutants of a group that a command notices alone, each with its result."""
 
         def measure() -> dict[str, Any]:
             limit_s = SLOWDOWN_MAX * self.baseline(name, command)["seconds"] + GRACE_S
             code, output = self.run(command, f"MUTANT={','.join(group)}", limit_s)
             return {"code": code, "output": output}
 
-        # The suite as a whole passes although one of its cases is not reached.
         code = cached(self.directory / f"{name}.{'.'.join(group)}.json", measure)["code"]
-        if code == 0 or (code == 3 and "--raft" in command):
+        if passes(command, code):
             return {}
         if len(group) == 1:
-            return {group[0]: "violation" if code == 1 else "undecided"}
+            return {group[0]: {1: "violation", TIMED_OUT: "stopped"}.get(code, "undecided")}
 
         half = len(group) // 2
         return self.noticed(name, command, group[:half]) | self.noticed(name, command, group[half:])
@@ -180,7 +184,7 @@ def detect(bench: Bench, sample: list[str], pool: ThreadPoolExecutor, together: 
     results = dict.fromkeys(sample, ("unchanged", ""))
 
     for name, command in commands.items():
-        if baselines[name]["code"] != 0:
+        if not passes(command, baselines[name]["code"]):
             print(f"{name} is left out: its exit code is {baselines[name]['code']} without mutants", flush=True)
             continue
 
@@ -224,7 +228,7 @@ def main() -> None:
 
     print("\n| whitewater | mutants | the library's tests notice |\n|---|---|---|")
     counts, caught = Counter(results[it][0] for it in sample), Counter(results[it][0] for it, fails in zip(sample, own, strict=True) if fails)
-    for result in ["violation", "undecided", "survived", "unchanged"]:
+    for result in ["violation", "undecided", "stopped", "survived", "unchanged"]:
         print(f"| {result} | {counts[result]} | {caught[result]} |")
 
 

@@ -79,6 +79,7 @@ mod secrets;
 mod shrinking;
 #[cfg(target_arch = "x86_64")]
 mod sites;
+mod situations;
 mod soak;
 #[cfg(target_arch = "x86_64")]
 mod sql;

@@ -1,10 +1,21 @@
 //! `conform --raft` on the reference node, and on a small Raft that breaks one rule at a time.
 
 use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
+use serde_json::json;
 
 use crate::scene::{Scene, report_skip};
 
 const SUITE: &str = "conform raft --raft --out out --format json";
+
+/// Writes the Raft of the paper as `s.toml`, with further keys. `None` without Python.
+pub fn paper_raft(scene: &Scene, keys: &str) -> Option<String> {
+    if std::process::Command::new("python3").arg("--version").output().is_err() {
+        report_skip("there is no python3");
+        return None;
+    }
+    scene.file("paper_raft.py", include_str!("../fixtures/paper_raft.py"));
+    Some(scene.file("s.toml", format!("{}{keys}", include_str!("../fixtures/paper_raft.toml"))))
+}
 
 #[test]
 #[ignore = "second tier"]
@@ -12,7 +23,7 @@ fn the_reference_node_passes_every_scenario_that_it_can_reach() {
     let scene = Scene::new("raft-suite");
     let report = scene.whitewater(SUITE).expect(VALID).json();
     let rows = report["rows"].as_array().unwrap();
-    assert_eq!(rows.len(), 31);
+    assert_eq!(rows.len(), 36);
     // Its leader pipelines entries, so it never sends a snapshot of a follower's prefix.
     // Its system file promises nothing under partial partitions.
     let unoffered = ["snapshot-prefix", "leader-sends-only", "follower-sends-only", "one-link"];
@@ -20,6 +31,9 @@ fn the_reference_node_passes_every_scenario_that_it_can_reach() {
         if unoffered.iter().any(|it| id == it) { "not-offered" } else { "pass" }
     };
     assert!(rows.iter().all(|row| row["status"] == expected(&row["id"])), "{report}");
+    assert_eq!(report["options"]["snapshot_entries"]["missed"], json!([]));
+    assert_eq!(report["options"]["lease_drift_permille"]["missed"], json!([10]));
+
     let run = rows[1]["run_dir"].as_str().unwrap();
     scene.whitewater(&format!("replay {run} --out out")).expect(VALID);
     scene.whitewater("conform raft --raft --case figure-9").expect(USAGE);
@@ -66,37 +80,74 @@ fn state_lines_reveal_each_further_broken_rule_of_the_paper() {
 
 #[test]
 #[ignore = "second tier"]
-fn progress_under_a_partial_partition_is_demanded_only_if_promised() {
-    const PROMISE: &str = "partial_partitions = true";
-    let scene = Scene::new("raft-suite-promise");
-    let suite = |system: String| {
-        let system = scene.file("s.toml", system);
-        scene.whitewater(&format!("conform {system} --raft --case leader-sends-only --out out"))
-    };
-
+fn the_reference_node_makes_progress_under_partial_partitions() {
+    let scene = Scene::new("raft-suite-progress");
     let raft = include_str!("../../systems/raft.toml");
-    suite(raft.replace("[promises]", &format!("[promises]\n{PROMISE}"))).expect(VALID);
-    if std::process::Command::new("python3").arg("--version").output().is_err() {
-        return report_skip("there is no python3");
-    }
+    let promises = "[promises]\npartial_partitions = true\nreplies = true";
+    let system = scene.file("s.toml", raft.replace("[promises]", promises));
+
+    let cases = "leader-sends-only,follower-sends-only,one-link,removed-node,first-read";
+    let suite = format!("conform {system} --raft --case {cases} --out out");
+    assert!(scene.whitewater(&suite).expect(VALID).words().contains("5 pass"));
+}
+
+#[test]
+#[ignore = "second tier"]
+fn progress_is_demanded_only_if_promised() {
+    let scene = Scene::new("raft-suite-promise");
 
     // The Raft of the paper has no CheckQuorum.
-    scene.file("paper_raft.py", include_str!("../fixtures/paper_raft.py"));
-    let paper = include_str!("../fixtures/paper_raft.toml");
-    let advice = suite(paper.to_owned()).expect(UNKNOWN).words();
-    assert!(advice.contains("`promises.partial_partitions` would demand"), "{advice}");
-    let failure = suite(format!("{paper}promises.{PROMISE}")).expect(VIOLATION).words();
-    assert!(failure.contains("violation (availability)"), "{failure}");
+    for (promise, case, failure) in [
+        ("partial_partitions", "leader-sends-only", "violation (availability)"),
+        ("replies", "stable-leader --env FLAW=requests-ignored", "got no reply"),
+    ] {
+        let suite = format!("conform s.toml --raft --case {case} --option snapshot_entries=10");
+        let Some(_) = paper_raft(&scene, "") else { return };
+        let advice = scene.whitewater(&suite).expect(UNKNOWN).words();
+        assert!(advice.contains(&format!("`promises.{promise}` would")), "{advice}");
+
+        paper_raft(&scene, &format!("promises.{promise} = true"));
+        let output = scene.whitewater(&suite).expect(VIOLATION).words();
+        assert!(output.contains(failure), "{output}");
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_case_is_repeated_with_the_drawn_values_of_an_option_unless_the_user_fixes_it() {
+    let scene = Scene::new("raft-suite-options");
+    let option = "options.flaw = { default = 'none', draw = ['none', 'no-heartbeats'] }";
+    let Some(system) = paper_raft(&scene, option) else { return };
+    let suite = format!("conform {system} --raft --case idle-leader --out out");
+
+    let failure = scene.whitewater(&suite).expect(VIOLATION).words();
+    assert!(failure.contains("flaw = \"no-heartbeats\""), "{failure}");
+    let pass = scene.whitewater(&format!("{suite} --option flaw=none")).expect(VALID).words();
+    assert!(pass.contains("flaw: \"none\" (not covered: \"no-heartbeats\")"), "{pass}");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn costs_are_measured_in_virtual_time_and_decide_nothing() {
+    let scene = Scene::new("raft-suite-costs");
+    let Some(system) = paper_raft(&scene, "") else { return };
+    let suite = format!("conform {system} --raft --case costs --out out --format json");
+    let report = scene.whitewater(&suite).expect(UNKNOWN).json();
+
+    // A heartbeat has one reply, and a write takes one round trip.
+    let ranges = [1.8..2.2, 0.9..1.1, 100.0..1000.0, 1.0..300.0];
+    for (cost, range) in report["costs"].as_array().unwrap().iter().zip(ranges) {
+        for side in ["system", "reference"] {
+            assert!(range.contains(&cost[side].as_f64().unwrap()), "{cost}");
+        }
+    }
+    assert_eq!(report["costs"].as_array().unwrap().len(), 4);
 }
 
 /// Each case passes without a flaw, and fails with the selected flaws of its line.
 fn assert_revealed(select: for<'a> fn(&'a [&'a str]) -> &'a [&'a str]) {
-    if std::process::Command::new("python3").arg("--version").output().is_err() {
-        return report_skip("there is no python3");
-    }
     let scene = Scene::new("raft-suite-paper");
-    scene.file("paper_raft.py", include_str!("../fixtures/paper_raft.py"));
-    let system = scene.file("s.toml", include_str!("../fixtures/paper_raft.toml"));
+    let Some(system) = paper_raft(&scene, "") else { return };
     let mut correct = std::collections::BTreeSet::new();
 
     for line in include_str!("../fixtures/paper_raft.flaws").lines() {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -71,6 +72,15 @@ func (n *node) finish(name string, reply ww.Reply) {
 	if request, waits := n.waiting[name]; waits {
 		delete(n.waiting, name)
 		request.Reply(reply)
+	}
+}
+
+// abandonWrites answers the waiting writes after a snapshot, which may contain their entries.
+func (n *node) abandonWrites() {
+	for _, name := range slices.Sorted(maps.Keys(n.waiting)) {
+		if n.forwarding && n.waiting[name].Type != "read" {
+			n.finish(name, ww.Error(ww.Crash, "a snapshot may contain the entry"))
+		}
 	}
 }
 

@@ -74,6 +74,7 @@ func (n *node) process(ready raft.Ready) {
 		if record.Snapshot != nil {
 			n.restore(record.Snapshot)
 			n.events.installed(record.Snapshot)
+			n.abandonWrites()
 		}
 		if blocks {
 			n.events.committed()

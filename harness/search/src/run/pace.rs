@@ -141,9 +141,14 @@ pub fn draw(scenario: &Settings, heuristics: Heuristics, seed: u64) -> Option<Se
         run.rate = cluster::system::spread_rate(run.rate, scenario.time_limit, run.time_limit);
     }
     if heuristics.has(LongRecovery) {
-        run.recovery_limit = Span(RECOVERY_LIMIT.max(run.recovery_limit.0));
+        allow_state_transfer(&mut run);
     }
     Some(run)
+}
+
+/// Applies the heuristic `long-recovery`.
+pub fn allow_state_transfer(run: &mut Settings) {
+    run.recovery_limit = Span(RECOVERY_LIMIT.max(run.recovery_limit.0));
 }
 
 /// Applies the heuristic `plain-faults`.

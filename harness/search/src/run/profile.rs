@@ -75,6 +75,11 @@ pub fn is_scripted(scenario: &Settings) -> bool {
         || scenario.upgrade_to.is_some()
 }
 
+/// Whether these keys of the user fix the number of nodes. A workload may name particular ones.
+pub(super) fn fixes_size(given: &[&str]) -> bool {
+    ["nodes", "byzantine", "workload"].iter().any(|key| given.contains(key))
+}
+
 /// Removes the markers of all settings that the seed would draw.
 pub(super) fn forget_markers(run: &mut Settings) {
     run.heuristics.iter_mut().for_each(|all| all.retain(|name| !heuristics::is_marker(name)));
@@ -87,11 +92,7 @@ impl Prepared {
     pub(crate) fn open_profile(&self, given: &[&str], is_guided: bool) -> Vec<String> {
         let is_product = self.backend() == Backend::TracedLockstep && !is_guided;
         let is_open = |(marker, keys): &&(Heuristic, &[&str])| match marker {
-            // A user's workload may name particular nodes.
-            DrawnSize => {
-                let is_given = keys.iter().chain(&["workload"]).any(|key| given.contains(key));
-                !self.built.system.sizes.is_empty() && !is_given
-            }
+            DrawnSize => !self.built.system.sizes.is_empty() && !fixes_size(given),
             _ => is_product && self.is_open(keys, given),
         };
 

@@ -9,12 +9,14 @@ use cluster::nemesis::{self, FaultKind};
 use cluster::system::options::{Draws, Values};
 use cluster::system::{Backend, model};
 use protocol::NodeId;
+use protocol::describe::NodeOption;
 use results::Settings;
 use serde_json::json;
+use workloads::Keys;
 use workloads::random::Stream;
 
-use super::profile::{forget_markers, is_scripted};
-use super::{Prepared, UsageError, faults};
+use super::profile::{fixes_size, forget_markers, is_scripted};
+use super::{Prepared, UsageError, faults, pace};
 use crate::situations::cases::{self, CASES, Case, Need, Steering};
 use crate::situations::load::Load;
 use crate::situations::script::{Script, Terms};
@@ -86,7 +88,11 @@ impl Prepared {
             }
             Need::LargeValues => (
                 self.takes_scripted_writes() && !system.maelstrom,
-                "nodes that follow the node contract".to_owned(),
+                "nodes that take any JSON as a key or value".to_owned(),
+            ),
+            Need::Pauses => (
+                system.promises.tolerates_pauses(&self.fixed_options()),
+                "`promises.pauses`, with these options".to_owned(),
             ),
             Need::Compaction(_) | Need::EarlyStart | Need::HighRate => return None,
         };
@@ -105,7 +111,10 @@ impl Prepared {
     }
 
     fn takes_scripted_writes(&self) -> bool {
-        self.scenario.workload == "register" && self.built.system.client.is_none()
+        let system = &self.built.system;
+        self.scenario.workload == "register"
+            && system.client.is_none()
+            && system.keys() == Keys::Text
     }
 
     /// The scenario of a case's script, with the heuristics and options that the case needs.
@@ -116,16 +125,13 @@ impl Prepared {
             run.heuristics.get_or_insert_default().insert(0, name);
         }
 
-        let interval = case.needs.iter().find_map(|need| match need {
-            Need::Snapshots(entries) | Need::Compaction(entries) => Some(*entries),
-            _ => None,
-        });
+        let interval = case.snapshot_interval();
         if let Some(entries) = interval.filter(|_| self.has_snapshots()) {
             run.options.entry(SNAPSHOT_ENTRIES.to_owned()).or_insert(json!(entries));
             for (name, option) in self.built.options.iter() {
                 if RETENTION.contains(&name.as_str()) {
-                    let least = option.draw.iter().filter_map(|value| value.as_u64()).min();
-                    run.options.entry(name.clone()).or_insert(json!(least.unwrap_or(1)));
+                    let least = least_drawn(option).unwrap_or(1);
+                    run.options.entry(name.clone()).or_insert(json!(least));
                 }
             }
         }
@@ -184,7 +190,7 @@ impl Prepared {
         if count == self.scenario.nodes {
             return true;
         }
-        if given.contains(&"nodes") || system.client.is_some() || !system.roles.is_empty() {
+        if fixes_size(given) || system.client.is_some() || !system.roles.is_empty() {
             return false;
         }
 
@@ -195,22 +201,19 @@ impl Prepared {
             && (system.sizes.contains(&count) || is_unlimited && self.is_open(&["nodes"], given))
     }
 
-    /// Whether the system meets a case's needs, and its scripts have only faults of the groups that a
-    /// random run may draw.
+    /// Whether the system meets a case's needs, and its scripts have only faults that a random
+    /// run may draw.
     fn tolerates(&self, case: &Case) -> bool {
         if self.unmet_need(case).is_some() {
             return false;
         }
 
         // Stages pause all but a few nodes.
-        let system = &self.built.system;
-        let has_pauses = system.promises.tolerates_pauses(&self.fixed_options());
-        if !has_pauses || case.is_staged() && system.model.needs_majority {
+        if case.is_staged() && self.built.system.model.needs_majority {
             return false;
         }
 
-        let groups = Vec::from_iter(self.drawn_kinds().iter().map(|kind| kind.group_name()));
-        let is_drawn = |kind: &FaultKind| groups.contains(&kind.group_name());
+        let is_drawn = |kind: &FaultKind| self.draws(|name| name == kind.name);
         (0..ATTEMPTS).all(|seed| {
             self.for_scenario(self.variation(case, seed)).is_ok_and(|run| {
                 let has_drawn_kinds = run.faults.script.iter().all(|(_, kind)| is_drawn(kind));
@@ -228,8 +231,11 @@ impl Prepared {
         if case.is_staged() && !(is_raft && self.takes_scripted_writes()) {
             return Some("a Raft whose nodes serve the workload `register` themselves".to_owned());
         }
-        if self.members(case.nodes().unwrap_or(self.scenario.nodes)).len() < 3 {
-            return Some("three nodes".to_owned());
+
+        let members = self.members(case.nodes().unwrap_or(self.scenario.nodes)).len();
+        let needed = case.nodes().unwrap_or(3) as usize;
+        if members < needed {
+            return Some(format!("{needed} nodes that faults may hit"));
         }
 
         let matters = |need: &&Need| case.is_staged() || !matches!(need, Need::Event(_));
@@ -271,6 +277,18 @@ impl Prepared {
             ..self.scenario.clone()
         });
         forget_markers(&mut base);
+        if self.heuristics.has(Heuristic::LongRecovery) {
+            pace::allow_state_transfer(&mut base);
+        }
+
+        // Unlike the suite, a search keeps to the values that the system file lists.
+        let compacts = |name: &str| name == SNAPSHOT_ENTRIES || RETENTION.contains(&name);
+        for (name, option) in self.built.options.iter() {
+            if case.snapshot_interval().is_some() && compacts(name) {
+                let least = least_drawn(option).map_or(option.default.clone(), |it| json!(it));
+                base.options.entry(name.clone()).or_insert(least);
+            }
+        }
 
         let nodes = self.members(base.nodes);
         let attempt = Stream::new(seed, "attempt").at(0).below(ATTEMPTS);
@@ -295,4 +313,8 @@ impl Prepared {
         run.options = self.built.options.settle(&run.options, seed, Draws::NoTrustInClocks);
         run
     }
+}
+
+fn least_drawn(option: &NodeOption) -> Option<u64> {
+    option.draw.iter().filter_map(|value| value.as_u64()).min()
 }

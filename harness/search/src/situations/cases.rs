@@ -7,8 +7,8 @@ use super::record::Record;
 use super::script::{ALL, Script};
 use super::{progress, steering};
 use Need::{
-    Compaction, Durability, EarlyStart, HighRate, LargeValues, Membership, Nodes, Reordering,
-    Snapshots, Tolerance, Transfer,
+    Compaction, Durability, EarlyStart, HighRate, LargeValues, Membership, Nodes, Pauses,
+    Reordering, Snapshots, Tolerance, Transfer,
 };
 
 /// An optional capability of a system, or a setting of the runs.
@@ -19,6 +19,8 @@ pub enum Need {
     Durability,
     Membership,
     Transfer,
+    /// The system stays correct if nodes are paused.
+    Pauses,
     /// The system claims to serve without one of its nodes.
     Tolerance,
     /// One Raft group of this size, in place of five nodes, which tolerates the loss of a minority.
@@ -60,6 +62,14 @@ impl Case {
         matches!(self.steering, Steering::Stages(_))
     }
 
+    /// The number of entries between two snapshots, if it wants the nodes to compact.
+    pub fn snapshot_interval(&self) -> Option<u64> {
+        self.needs.iter().find_map(|need| match need {
+            Need::Snapshots(entries) | Need::Compaction(entries) => Some(*entries),
+            _ => None,
+        })
+    }
+
     /// The size of its cluster, if it needs a particular one.
     pub fn nodes(&self) -> Option<u32> {
         let mut counts = self.needs.iter().filter_map(|need| match need {
@@ -94,7 +104,7 @@ macro_rules! cases {
             $(Case {
                 id: $id,
                 title: $title,
-                needs: &[Need::Event("leader"), $($need),*],
+                needs: &[Need::Event("leader"), Pauses, $($need),*],
                 steering: Steering::Stages(steering::$name),
                 reached: reached::$name,
                 rule: $rule,
@@ -166,9 +176,9 @@ cases! {
         "A node that hears from a leader grants no vote within the minimum election timeout (Raft dissertation, 4.2.3).";
 
     @under_load
-    deposed_leader "deposed-leader" [Tolerance] "a leader is paused, and resumes in isolation"
+    deposed_leader "deposed-leader" [Tolerance, Pauses] "a leader is paused, and resumes in isolation"
         "A leader confirms its leadership with a majority before it serves a read (Raft paper, 8).";
-    absent_follower "absent-follower" [Tolerance, HighRate] "a follower misses many writes"
+    absent_follower "absent-follower" [Tolerance, HighRate, Pauses] "a follower misses many writes"
         "A leader retries AppendEntries indefinitely, until all followers store all entries (Raft paper, 5.3).";
     large_values "large-values" [Tolerance, LargeValues] "a follower catches up on large entries"
         "A leader sends entries or a snapshot until the follower has its whole log (Raft paper, 5.3 and 7).";
@@ -177,7 +187,7 @@ cases! {
     nine_nodes "nine-nodes" [Nodes(9)] "five of nine nodes lose their leader"
         "Any majority can elect a leader and commit entries (Raft paper, 2).";
     stable_leader "stable-leader" [HighRate] "a healthy cluster is under a high load"
-        "A leader stays in office while its heartbeats arrive (Raft paper, 5.2).";
+        "A leader responds to each request once it has applied it (Raft paper, figure 2).";
     leader_sends_only "leader-sends-only" [Tolerance] "a leader can send, but receives nothing"
         "A leader steps down if no majority answers it within an election timeout (Raft dissertation, 6.2).";
     follower_sends_only "follower-sends-only" [Tolerance] "a follower can send, but receives nothing"

@@ -16,6 +16,9 @@ mod steering;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
+
+use cluster::words::plural;
 use workloads::random::Stream;
 
 /// One in four of a search's first runs takes a situation. They soon stop finding anything new, so
@@ -44,4 +47,12 @@ pub fn of_run(offered: &[String], index: u64, seed: u64) -> Option<String> {
         _ => Stream::new(seed, "situation").at(0).pick(&staged),
     };
     case.map(|it| it.id.to_owned())
+}
+
+/// Summarises how many runs took each situation, if any did.
+pub fn headline(runs: &BTreeMap<String, u64>) -> Option<String> {
+    let (total, cases) = (runs.values().sum(), runs.len() as u64);
+    (total > 0).then(|| {
+        format!("{} varied {} of the Raft suite", plural(total, "run"), plural(cases, "case"))
+    })
 }

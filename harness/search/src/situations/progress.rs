@@ -5,7 +5,6 @@
 //! is one-way or not transitive, so without the system's own promise such a case only reports.
 
 use protocol::NodeId;
-use protocol::trace::Head;
 use results::link::Link;
 use results::{FaultEvent, FaultOp};
 
@@ -115,10 +114,9 @@ pub fn stable_leader(record: &Record) -> Reached {
     require(writes.len() >= MISSED_MIN, "too few writes succeeded")?;
     let period = writes[0]..=writes[writes.len() - 1];
 
-    if let Some(Head { node, term, .. }) = record.leaders().find(|it| period.contains(&it.t_ns)) {
-        let evidence = format!("{node} won term {term}, although there was no fault");
-        return Ok(Situation { evidence, outcome: Outcome::Stalled });
-    }
+    // A system may move its leader by design, or lose it to a blocking sync.
+    let has_election = record.leaders().any(|it| period.contains(&it.t_ns));
+    require(!has_election, "the leader changed, although there was no fault")?;
 
     // A request that precedes the first write may have found no leader.
     let settled = writes[0] + record.op_timeout_ns as i64;

@@ -495,8 +495,14 @@ pub fn first_read(script: &mut Script, also_writes: bool) {
 
 pub fn removed_node(script: &mut Script, is_idle: bool) {
     script.establish(1);
+
+    // The last replies of node 5 arrive after its removal.
+    script.delaying((5, 1), 2.0, |script| {
+        script.write(1, 1);
+        script.hold(only(&ALL), 0.3);
+    });
     script.reconfiguring(1, &[1, 2, 3, 4], |script| {
-        script.hold(only(&[1, 2, 3, 4]), 3.0);
+        script.hold(only(&[1, 2, 3, 4]).with(&[(5, 1)]), 3.0);
         script.write(1, usize::from(!is_idle));
 
         // Node 5 cannot learn of its removal from the leader.

@@ -172,7 +172,9 @@ pub struct Tally {
     pub discoveries: Option<BTreeMap<u64, u64>>,
     /// Runs that were branches.
     pub branches: u64,
-    /// Branches and runs of episodes that were undecided only because they were vacuous. The search
+    /// The runs that took each situation.
+    pub situations: BTreeMap<String, u64>,
+    /// Branches, episodes and situations that were undecided only because they were vacuous. The search
     /// chose their length and their faults, so they do not count against the scenario.
     pub vacuous_branches: u64,
     /// `None` if no record has a CPU time.
@@ -221,6 +223,7 @@ impl Tally {
             experiments: BTreeMap::new(),
             discoveries: None,
             branches: 0,
+            situations: BTreeMap::new(),
             vacuous_branches: 0,
             cpu_ms: None,
             failed_branches: BTreeMap::new(),
@@ -240,6 +243,9 @@ impl Tally {
         self.counts.add(record.verdict);
         self.branches +=
             u64::from(record.origin.as_ref().is_some_and(|it| !it.branches.is_empty()));
+        if let Some(id) = record.origin.as_ref().and_then(|it| it.situation.clone()) {
+            *self.situations.entry(id).or_default() += 1;
+        }
         self.add_cpu_time(record.cpu_ms);
         self.ok = self.ok.saturating_add(record.ok);
         if let Some(ok) = record.ok_under_faults {

@@ -232,6 +232,9 @@ fn result(summary: &Summary, folder: &Path) -> Page {
     if let Some(sequences) = &summary.sequences {
         page.item(0, (BOLD, "sequences"), TEXT_AT, &sequences.headline());
     }
+    if let Some(headline) = search::situations::headline(&summary.situations) {
+        page.item(0, (BOLD, "situations"), TEXT_AT, &headline);
+    }
     if let Some(episodes) = &summary.episodes {
         page.item(0, (BOLD, "episodes"), TEXT_AT, &plain(&episodes.headline()));
     }

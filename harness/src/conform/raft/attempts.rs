@@ -71,15 +71,19 @@ impl Attempts<'_> {
         varied: &Values,
         repetitions: u64,
     ) -> anyhow::Result<Option<Shown>> {
-        let has_failed = self.best.as_ref().is_some_and(|(shown, _)| *shown == Shown::Failed);
-        if has_failed || self.suite.is_interrupted() {
+        if self.has(Shown::Failed) || self.suite.is_interrupted() {
             return Ok(None);
         }
 
         let offset = self.runs;
         self.runs += 1;
         let (first, result) = self.run(variation, varied, offset)?;
-        self.keep(first, result);
+
+        // Other options must not hide what the system does with its defaults.
+        let is_reported = !varied.is_empty() && self.has(Shown::Avoided);
+        if first == Shown::Failed || !is_reported {
+            self.keep(first, result);
+        }
 
         // In real time, a busy machine explains any number of stalls.
         if first != Shown::Stalled || !self.suite.prepared.backend().is_deterministic() {
@@ -100,6 +104,10 @@ impl Attempts<'_> {
             self.keep(shown, result);
         }
         Ok(Some(first))
+    }
+
+    fn has(&self, kind: Shown) -> bool {
+        self.best.as_ref().is_some_and(|(shown, _)| *shown == kind)
     }
 
     fn keep(&mut self, shown: Shown, row: Row) {

@@ -52,9 +52,13 @@ pub fn check(request: &Request, ids: &[String]) -> anyhow::Result<Results> {
     }
 
     let mut costs = Vec::new();
-    let can_steer = events.contains("leader");
-    if is_selected(costs::ID) && can_steer && !request.interrupts.was_signalled() {
-        costs = costs::compare(&suite, &mut rows)?;
+    let can_steer = events.contains("leader") && suite.lacks(Need::Pauses, &events).is_none();
+    if is_selected(costs::ID) && can_steer && !suite.is_interrupted() {
+        match costs::compare(&suite, &mut rows) {
+            Ok(measured) => costs = measured,
+            // Advice must not discard the rows.
+            Err(error) => request.frontend.note(&format!("the costs were not measured: {error}")),
+        }
     }
     Ok(Results { rows, options, costs })
 }

@@ -132,6 +132,7 @@ impl<'a> Suite<'a> {
 
     fn with_options(&self, run: Settings, varied: &Values) -> Settings {
         let mut given = varied.clone();
+        given.extend(self.prepared.fixed_options());
         given.extend(run.options.clone());
         let options = self.prepared.nodes_options().settle(&given, 0, Draws::Nothing);
         update!(Settings { options, ..run })

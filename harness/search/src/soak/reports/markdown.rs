@@ -20,6 +20,7 @@ use super::repeat;
 use super::summary::{GroupSummary, PatternSummary, State, Summary};
 use super::table::{self, of_builds, percent};
 use crate::change::base::UNCOMPARED;
+use crate::situations;
 use crate::soak::plan::NOT_COMPARED;
 use crate::soak::schedule::features::Kind;
 use crate::soak::store::log::{FaultTally, ShrinkResult};
@@ -160,6 +161,11 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
         for line in [report.headline()].into_iter().chain(report.omissions()) {
             let _ = writeln!(out, "- {}", escaped(&line));
         }
+    }
+
+    if let Some(headline) = situations::headline(&summary.situations) {
+        let ids = Vec::from_iter(summary.situations.keys().map(|id| code(id)));
+        let _ = write!(out, "\n## Situations\n\n{headline}: {}.\n", ids.join(", "));
     }
 
     if let Some(sequences) = &summary.sequences {
@@ -357,11 +363,8 @@ pub fn headline(summary: &Summary) -> String {
     }
 
     let short = summary.vacuous_branches;
-    if short > 0 && summary.discovery.is_none() {
-        let _ = write!(text, ", {} with vacuous episodes", runs(short));
-    } else if short > 0 {
-        let _ =
-            write!(text, ", {short} vacuous {}", if short == 1 { "branch" } else { "branches" });
+    if short > 0 {
+        let _ = write!(text, ", {} that the search left vacuous", runs(short));
     }
     if summary.ineffective_runs > 0 {
         let missed = runs(summary.ineffective_runs);

@@ -77,7 +77,7 @@ pub struct Summary {
     pub cpu_ms: Option<u64>,
     pub violations: u64,
     pub undecided: u64,
-    /// The undecided runs that are vacuous branches or episodes, and exempt from `undecided_max`.
+    /// The undecided runs that are vacuous branches, episodes or situations, and exempt from `undecided_max`.
     pub vacuous_branches: u64,
     /// Runs that are undecided only because a fault group had no effect, although it took effect in
     /// most runs of their cell. They are exempt from `undecided_max`.
@@ -159,6 +159,9 @@ pub struct Summary {
     /// The requests that each kind of recovery has followed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sequences: Option<SequenceCoverage>,
+    /// The runs that took each situation.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub situations: BTreeMap<String, u64>,
     /// What the next soak compares itself with.
     pub memory: Memory,
 }
@@ -452,6 +455,7 @@ impl Summary {
                 || !plan.profiles.is_empty(),
             episodes: None,
             sequences: None,
+            situations: tally.situations.clone(),
             functions: Arc::clone(&tally.code_coverage),
             discovery: (tally.discoveries.as_ref()).map(|it| {
                 Discovery::new(it, tally.branches, plan.began_unix_ms, tally.last_unix_ms)

@@ -419,10 +419,6 @@ impl<D> Scheduler<'_, D> {
     /// Chooses a run. `fresh` is the run without a search.
     fn propose(&mut self, run: u64, fresh: Origin) -> NextRun {
         let (plan, seed) = (self.store.plan(), fresh.seed);
-        if let situation @ Some(_) = plan.situation_of(run) {
-            return NextRun::undamped(Origin { situation, ..fresh });
-        }
-
         let (cell, index) = (plan.cell_of(run), run / plan.cells.len() as u64);
         let prepared = &self.setup.prepared[cell];
         let is_free = !is_scripted(prepared.scenario()) && plan.search_of(cell) != Search::Guided;
@@ -430,12 +426,12 @@ impl<D> Scheduler<'_, D> {
             return NextRun::undamped(Origin { stage: Some(Stage::Rounds), ..fresh });
         }
         let Some(api) = prepared.api().filter(|_| is_free) else {
-            return self.propose_faults(cell, fresh);
+            return self.propose_faults(run, fresh);
         };
 
         let NextRun { mut proposal, mut omitted } = match stages::stage(prepared, api, index, seed)
         {
-            None => self.propose_faults(cell, fresh),
+            None => self.propose_faults(run, fresh),
             stage => NextRun::undamped(Origin { stage, ..fresh }),
         };
         let damped = stages::damped(self.store.tally(), api, cell, seed);
@@ -445,8 +441,13 @@ impl<D> Scheduler<'_, D> {
         NextRun { proposal, omitted }
     }
 
-    /// A cell's next run, and the faults that it omits.
-    fn propose_faults(&mut self, cell: usize, fresh: Origin) -> NextRun {
+    /// A run with faults, and those that it omits.
+    fn propose_faults(&mut self, run: u64, fresh: Origin) -> NextRun {
+        if let situation @ Some(_) = self.store.plan().situation_of(run) {
+            return NextRun::undamped(Origin { situation, ..fresh });
+        }
+
+        let cell = self.store.plan().cell_of(run);
         let is_plain =
             self.phase == Phase::Opening && self.store.plan().search_of(cell) == Search::Guided;
         let Some(guide) = self.guides.of(cell).filter(|_| !is_plain) else {
@@ -574,8 +575,8 @@ impl<D> Scheduler<'_, D> {
                 record.new_states = guide.and_then(|it| it.learn(&proposal, reached.as_ref()));
                 // The episodes of a valid run are not worth their space in the log.
                 let is_cited = record.verdict != Overall::Valid && record.is_steered;
-                record.origin =
-                    Some(proposal.origin).filter(|it| !it.branches.is_empty() || is_cited);
+                let is_short = |it: &Origin| !it.branches.is_empty() || it.situation.is_some();
+                record.origin = Some(proposal.origin).filter(|it| is_short(it) || is_cited);
             }
 
             let is_current = self.store.tally().night.is_current(record.cell, &record.system);
