@@ -28,7 +28,7 @@ ROOT = Path(__file__).resolve().parent.parent
 MUTANTS_MAX = 4096
 # A command is stopped after this multiple of its time without mutants, and some more seconds.
 SLOWDOWN_MAX, GRACE_S = 4, 25
-TIMED_OUT = -1
+VALID, VIOLATION, UNKNOWN, TIMED_OUT = 0, 1, 3, -1
 SOAK = "soak --seed 1 --jobs 1 --fresh --shrink 0s --pack none --mode lockstep --system {system}"
 
 
@@ -78,7 +78,9 @@ def build(name: str, directory: Path) -> dict[str, Any]:
 
     # A built-in system leaves its size to a search.
     system = re.sub(r"^build = .*\n|^\[search_defaults\]\nnodes.*\n", "", (adapter / "system.toml").read_text(), flags=re.M)
-    (directory / "system.toml").write_text(system.replace("{cache_dir}", "{system_dir}"))
+    system = 'outside_paths = ["{system_dir}/differs"]\n' + system.replace("{cache_dir}", "{system_dir}")
+    (directory / "system.toml").write_text(system)
+    (directory / "differs").mkdir(exist_ok=True)
     return dict(line.replace("\t", " ").split(" ", 1) for line in listing.splitlines())
 
 
@@ -96,11 +98,6 @@ def execute(command: list[str], limit_s: float | None, **keywords: Any) -> tuple
         return process.returncode, output
 
 
-def passes(command: str, code: int) -> bool:
-    """The suite as a whole passes although one of its cases is not reached."""
-    return code == 0 or (code == 3 and "--raft" in command)
-
-
 @dataclass
 class Bench:
     whitewater: str
@@ -113,9 +110,9 @@ class Bench:
         cases = re.findall(r"[\w-]+", listed.partition("there are ")[2])
         suite = {case: f"conform {{system}} --raft --case {case}" for case in cases if case != "costs"}
 
-        # So few runs may be vacuous by chance, so most must be undecided.
-        soaks = {"short-soak": f"{SOAK} --runs 3 --max-undecided 0.7", "soak": f"{SOAK} --runs 30"}
-        return soaks | suite | {"conform": "conform {system} --mode lockstep"}
+        # One of so few runs may be vacuous by chance.
+        first = {"short-soak": f"{SOAK} --runs 3 --max-undecided 50"}
+        return first | suite | {"conform": "conform {system} --mode lockstep", "soak": f"{SOAK} --runs 30"}
 
     def run(self, command: str, variable: str, limit_s: float | None) -> tuple[int, str]:
         with tempfile.TemporaryDirectory(dir=self.directory, ignore_cleanup_errors=True) as out:
@@ -124,7 +121,7 @@ class Bench:
 
     def baseline(self, name: str, command: str) -> dict[str, Any]:
         def measure() -> dict[str, Any]:
-            marks, began = self.directory / f"{name}.differs", time.monotonic()
+            marks, began = self.directory / "differs" / name, time.monotonic()
             marks.write_bytes(bytes(MUTANTS_MAX))
             code, output = self.run(command, f"MUTANT_DIFFERS={marks}", None)
             differing = [str(number) for number, mark in enumerate(marks.read_bytes()) if mark]
@@ -140,11 +137,13 @@ class Bench:
             code, output = self.run(command, f"MUTANT={','.join(group)}", limit_s)
             return {"code": code, "output": output}
 
+        # The suite as a whole passes although one of its cases is not reached.
+        may_be_undecided = "--raft" in command or self.baseline(name, command)["code"] == UNKNOWN
         code = cached(self.directory / f"{name}.{'.'.join(group)}.json", measure)["code"]
-        if passes(command, code):
+        if code == VALID or (code == UNKNOWN and may_be_undecided):
             return {}
         if len(group) == 1:
-            return {group[0]: {1: "violation", TIMED_OUT: "stopped"}.get(code, "undecided")}
+            return {group[0]: {VIOLATION: "violation", TIMED_OUT: "stopped"}.get(code, "undecided")}
 
         half = len(group) // 2
         return self.noticed(name, command, group[:half]) | self.noticed(name, command, group[half:])
@@ -184,7 +183,7 @@ def detect(bench: Bench, sample: list[str], pool: ThreadPoolExecutor, together: 
     results = dict.fromkeys(sample, ("unchanged", ""))
 
     for name, command in commands.items():
-        if not passes(command, baselines[name]["code"]):
+        if baselines[name]["code"] not in (VALID, UNKNOWN):
             print(f"{name} is left out: its exit code is {baselines[name]['code']} without mutants", flush=True)
             continue
 

@@ -23,7 +23,7 @@ fn the_reference_node_passes_every_scenario_that_it_can_reach() {
     let scene = Scene::new("raft-suite");
     let report = scene.whitewater(SUITE).expect(VALID).json();
     let rows = report["rows"].as_array().unwrap();
-    assert_eq!(rows.len(), 36);
+    assert_eq!(rows.len(), 37);
     // Its leader pipelines entries, so it never sends a snapshot of a follower's prefix.
     // Its system file promises nothing under partial partitions.
     let unoffered = ["snapshot-prefix", "leader-sends-only", "follower-sends-only", "one-link"];

@@ -142,7 +142,10 @@ func (e *events) valueSaved(key string, j *journal) {
 	case keyVoteCandidate:
 		candidate, voteTerm := string(j.values[keyVoteCandidate]), j.number(keyVoteTerm)
 		e.vote, e.voteTerm = candidate, voteTerm
-		e.trace.Event(voteTerm, "hard", ww.Fields{"vote": candidate})
+		// A concurrent heartbeat may have saved a later term, in which this vote does not count.
+		if voteTerm >= e.term {
+			e.trace.Event(voteTerm, "hard", ww.Fields{"vote": candidate})
+		}
 		if candidate == e.launch.ID {
 			index, term := j.end()
 			e.granted[voteTerm] = append(e.granted[voteTerm], candidate)

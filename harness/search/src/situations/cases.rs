@@ -172,6 +172,8 @@ cases! {
         "An installed snapshot is durable, and replaces the state machine (Raft paper, figure 13).";
     first_read "first-read" [Need::Event("commit")] "a new leader receives a read before its first commit"
         "A leader commits an entry of its own term before it serves a read (Raft paper, 8).";
+    outdated_term "outdated-term" [APPEND, VOTE] "the only node that can win has the lowest term"
+        "A node adopts a higher term from any reply, also from a refused pre-vote (Raft paper, 5.1).";
     removed_node "removed-node" [Membership] "a node campaigns, unaware of its removal"
         "A node that hears from a leader grants no vote within the minimum election timeout (Raft dissertation, 4.2.3).";
 

@@ -101,11 +101,12 @@ impl Load {
         }
     }
 
-    fn raise_rate(&mut self) {
-        self.only_observe(10);
+    /// In the suite, the fault then lasts for this many seconds.
+    fn raise_rate(&mut self, seconds: u64) {
+        self.only_observe(0);
         match &self.purpose {
             Purpose::Suite { .. } => {
-                (self.run.rate, self.length) = (Some(HIGH_RATE), Duration::from_secs(3));
+                (self.run.rate, self.length) = (Some(HIGH_RATE), Duration::from_secs(seconds));
             }
             // The run has twice the usual number of operations. A closed loop cannot be faster.
             Purpose::Variation(stream) => {
@@ -214,7 +215,7 @@ pub fn deposed_leader(load: &mut Load, resets: bool) {
 }
 
 pub fn absent_follower(load: &mut Load, is_second: bool) {
-    load.raise_rate();
+    load.raise_rate(2);
     match load.choose(&["partition-halves", "pause-one"], is_second) {
         "partition-halves" => load.isolate(FOLLOWER, true),
         kind => load.add(kind, load.start, load.length, &[FOLLOWER], Json::Null),
@@ -243,7 +244,7 @@ pub fn large_values(load: &mut Load, is_second: bool) {
 }
 
 pub fn stable_leader(load: &mut Load, _: bool) {
-    load.raise_rate();
+    load.raise_rate(2);
 }
 
 pub fn leader_sends_only(load: &mut Load, _: bool) {
@@ -281,7 +282,7 @@ pub fn nine_nodes(load: &mut Load, resets: bool) {
 }
 
 pub fn full_pipeline(load: &mut Load, blocks_replies: bool) {
-    load.raise_rate();
+    load.raise_rate(3);
 
     let links = load.links(&[FOLLOWER], &[LEADER]);
     if blocks_replies {

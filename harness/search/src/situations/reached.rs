@@ -664,6 +664,26 @@ pub fn first_read(record: &Record) -> Reached {
     reached(format!("{what}, and did not serve it"))
 }
 
+pub fn outdated_term(record: &Record) -> Reached {
+    let connected = *record.period(EXPECTATIONS).ok_or("the script was cut short")?.start();
+    let (longest, latest) = (record.at(1, connected), record.at(2, connected));
+    require(
+        longest.end() > latest.end() && longest.term < latest.term,
+        "the node with the longest log was not in an earlier term",
+    )?;
+
+    let leader = record.leaders().find(|it| it.t_ns >= connected).ok_or("no node won")?;
+    reached(format!(
+        "{} had the longest log in term {}, {} was in term {}, and {} won term {}",
+        record.id(1),
+        longest.term,
+        record.id(2),
+        latest.term,
+        leader.node,
+        leader.term
+    ))
+}
+
 pub fn removed_node(record: &Record) -> Reached {
     let (period, removed) = (record.mark(0)?, record.id(5));
     record.mark(1).map_err(|_| "the node was not removed")?;

@@ -493,6 +493,22 @@ pub fn first_read(script: &mut Script, also_writes: bool) {
     script.mark();
 }
 
+pub fn outdated_term(script: &mut Script, has_pre_vote: bool) {
+    script.establish(1);
+    script.replicate(&[1], 1);
+
+    // Only node 2 enters a later term.
+    if has_pre_vote {
+        win_pre_vote(script, 2, &[3, 4]);
+    } else {
+        script.hold_until(only(&[2]), 4.0, script.vote(2, 2));
+    }
+    script.hold(only(&[2]), 0.2);
+
+    // Nodes 2 and 3 need the vote of node 1, whose log is longer.
+    script.expect(only(&[1, 2, 3]), any_leader());
+}
+
 pub fn removed_node(script: &mut Script, is_idle: bool) {
     script.establish(1);
 

@@ -80,7 +80,7 @@ pub fn sets(case: &Case, suite: &Suite) -> Vec<Values> {
     match (suite.prepared.backend(), case.is_staged()) {
         // The first set gets both variations of the script.
         (Backend::ProtocolLockstep, true) => [0].into_iter().chain(0..=longest).map(set).collect(),
-        (Backend::ProtocolLockstep, false) => vec![set(0), set(1)],
+        (Backend::ProtocolLockstep, false) if longest > 1 || open.len() > 1 => vec![set(0), set(1)],
         _ => vec![set(0)],
     }
 }
