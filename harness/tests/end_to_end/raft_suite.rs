@@ -23,7 +23,7 @@ fn the_reference_node_passes_every_scenario_that_it_can_reach() {
     let scene = Scene::new("raft-suite");
     let report = scene.whitewater(SUITE).expect(VALID).json();
     let rows = report["rows"].as_array().unwrap();
-    assert_eq!(rows.len(), 37);
+    assert_eq!(rows.len(), 40);
     // Its leader pipelines entries, so it never sends a snapshot of a follower's prefix.
     // Its system file promises nothing under partial partitions.
     let unoffered = ["snapshot-prefix", "leader-sends-only", "follower-sends-only", "one-link"];
@@ -83,12 +83,12 @@ fn state_lines_reveal_each_further_broken_rule_of_the_paper() {
 fn the_reference_node_makes_progress_under_partial_partitions() {
     let scene = Scene::new("raft-suite-progress");
     let raft = include_str!("../../systems/raft.toml");
-    let promises = "[promises]\npartial_partitions = true\nreplies = true";
+    let promises = "[promises]\npartial_partitions = true\nreplies = true\nadmin_requests = true";
     let system = scene.file("s.toml", raft.replace("[promises]", promises));
 
-    let cases = "leader-sends-only,follower-sends-only,one-link,removed-node,first-read";
+    let cases = "leader-sends-only,follower-sends-only,one-link,removed-node,first-read,transfers,membership-steps";
     let suite = format!("conform {system} --raft --case {cases} --out out");
-    assert!(scene.whitewater(&suite).expect(VALID).words().contains("5 pass"));
+    assert!(scene.whitewater(&suite).expect(VALID).words().contains("7 pass"));
 }
 
 #[test]

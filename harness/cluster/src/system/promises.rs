@@ -46,6 +46,9 @@ pub struct Promises {
     /// Whether a cluster with a stable leader answers each request, at least with an error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replies: Option<Conditional>,
+    /// Whether a healthy cluster carries out each transfer and membership change, also of learners.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub admin_requests: Option<Conditional>,
     /// Whether the system stays correct if nodes or threads are paused. Default: true.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pauses: Option<Conditional>,
@@ -91,11 +94,13 @@ impl System {
             return Err("`promises.power_loss` needs `model.durable`".into());
         }
 
-        let Promises { power_loss, partial_partitions, replies, pauses, .. } = &self.promises;
+        let Promises { power_loss, partial_partitions, replies, admin_requests, pauses, .. } =
+            &self.promises;
         for (key, promise) in [
             ("power_loss", power_loss),
             ("partial_partitions", partial_partitions),
             ("replies", replies),
+            ("admin_requests", admin_requests),
             ("pauses", pauses),
         ] {
             if let Some(Conditional::With(values)) = promise {
@@ -147,6 +152,10 @@ impl Promises {
 
     pub fn answers_each_request(&self, options: &Values) -> bool {
         self.replies.as_ref().is_some_and(|promise| promise.holds_with(options))
+    }
+
+    pub fn grants_admin_requests(&self, options: &Values) -> bool {
+        self.admin_requests.as_ref().is_some_and(|promise| promise.holds_with(options))
     }
 
     pub fn tolerates_pauses(&self, options: &Values) -> bool {

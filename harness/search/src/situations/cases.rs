@@ -172,6 +172,8 @@ cases! {
         "An installed snapshot is durable, and replaces the state machine (Raft paper, figure 13).";
     first_read "first-read" [Need::Event("commit")] "a new leader receives a read before its first commit"
         "A leader commits an entry of its own term before it serves a read (Raft paper, 8).";
+    overlapping_appends "overlapping-appends" [APPEND] "conflicting entries of two leaders arrive at once"
+        "A follower deletes a conflicting entry and all that follow it, also before they are durable (Raft paper, figure 2).";
     outdated_term "outdated-term" [APPEND, VOTE] "the only node that can win has the lowest term"
         "A node adopts a higher term from any reply, also from a refused pre-vote (Raft paper, 5.1).";
     removed_node "removed-node" [Membership] "a node campaigns, unaware of its removal"
@@ -190,6 +192,10 @@ cases! {
         "Any majority can elect a leader and commit entries (Raft paper, 2).";
     stable_leader "stable-leader" [HighRate] "a healthy cluster is under a high load"
         "A leader responds to each request once it has applied it (Raft paper, figure 2).";
+    transfers "transfers" [Transfer] "a healthy cluster transfers its leadership"
+        "After TimeoutNow, the successor campaigns at once, and gets votes despite the leader (Raft dissertation, 3.10 and 4.2.3).";
+    membership_steps "membership-steps" [Membership, Nodes(5)] "a healthy cluster demotes, promotes and replaces members"
+        "A learner gets entries, but has no vote (Raft dissertation, 4.2.1).";
     leader_sends_only "leader-sends-only" [Tolerance] "a leader can send, but receives nothing"
         "A leader steps down if no majority answers it within an election timeout (Raft dissertation, 6.2).";
     follower_sends_only "follower-sends-only" [Tolerance] "a follower can send, but receives nothing"

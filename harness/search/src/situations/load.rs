@@ -33,6 +33,16 @@ const RATE_FACTORS: [u32; 2] = [4, 8];
 const LARGE_WRITES: u32 = 24;
 const VALUE_BYTES: [usize; 4] = [32 << 10, 1 << 10, 4 << 10, 16 << 10];
 
+pub const TRANSFERS: u32 = 3;
+/// The voters and learners of each configuration that `membership_steps` asks for.
+pub const STEPS: [(&[Node], &[Node]); 5] = [
+    (&[1, 2, 3, 4], &[5]),
+    (&[1, 2, 3], &[4, 5]),
+    (&[1, 2, 3, 4], &[5]),
+    (&[1, 2, 3, 4], &[]),
+    (&[1, 2, 5], &[3]),
+];
+
 /// A scenario under construction.
 pub struct Load {
     run: Settings,
@@ -245,6 +255,32 @@ pub fn large_values(load: &mut Load, is_second: bool) {
 
 pub fn stable_leader(load: &mut Load, _: bool) {
     load.raise_rate(2);
+}
+
+pub fn transfers(load: &mut Load, _: bool) {
+    load.only_observe(3 * TRANSFERS);
+
+    // In the suite, each has little more than one election timeout.
+    let interval = (load.length + load.rest) / TRANSFERS;
+    for nth in 0..TRANSFERS {
+        let asked = load.start + interval * nth;
+        load.add("transfer-leader", asked, interval / 3, &[FOLLOWER], json!({ STAGE: true }));
+    }
+}
+
+pub fn membership_steps(load: &mut Load, _: bool) {
+    load.only_observe(20);
+
+    let ids = |nodes: &[Node]| Vec::from_iter(nodes.iter().map(|node| load.id(*node)));
+    let members =
+        STEPS.map(|(voters, learners)| json!({ "voters": ids(voters), "learners": ids(learners) }));
+    load.add(
+        "membership-churn",
+        load.start,
+        load.length,
+        &[3, 4, 5],
+        json!({ "members": members }),
+    );
 }
 
 pub fn leader_sends_only(load: &mut Load, _: bool) {

@@ -8,6 +8,7 @@ use protocol::NodeId;
 use results::link::Link;
 use results::{FaultEvent, FaultOp};
 
+use super::load::{STEPS, TRANSFERS};
 use super::reached::{Outcome, Reached, Situation, reached, require, stalled_if_promised};
 use super::record::{Period, Record};
 use super::script::MARKS;
@@ -128,6 +129,36 @@ pub fn stable_leader(record: &Record) -> Reached {
         "one leader acknowledged {} writes, and each request got a reply",
         writes.len()
     ))
+}
+
+/// The number of requests of the `nth` fault that were granted before its end.
+fn granted(record: &Record, nth: u32) -> Result<usize, &'static str> {
+    let period = record.period_of_mark(nth).ok_or("the request was not sent")?;
+    let events = record.faults.iter().filter(|event| event.id == u64::from(MARKS + nth));
+    Ok(events.filter(|it| it.shows_effect() && period.contains(&(it.time as i64))).count())
+}
+
+pub fn transfers(record: &Record) -> Reached {
+    for nth in 0..TRANSFERS {
+        if granted(record, nth)? == 0 {
+            let evidence = format!("transfer {} took more than an election timeout", nth + 1);
+            return stalled_if_promised(
+                record.promises.admin_requests,
+                "admin_requests",
+                &evidence,
+            );
+        }
+    }
+    reached(format!("each of {TRANSFERS} transfers took about an election timeout at most"))
+}
+
+pub fn membership_steps(record: &Record) -> Reached {
+    let count = granted(record, 0)?;
+    if count < STEPS.len() {
+        let evidence = format!("change {} of {} never took effect", count + 1, STEPS.len());
+        return stalled_if_promised(record.promises.admin_requests, "admin_requests", &evidence);
+    }
+    reached(format!("all {} changes took effect", STEPS.len()))
 }
 
 pub fn leader_sends_only(record: &Record) -> Reached {

@@ -664,6 +664,20 @@ pub fn first_read(record: &Record) -> Reached {
     reached(format!("{what}, and did not serve it"))
 }
 
+pub fn overlapping_appends(record: &Record) -> Reached {
+    let (released, node) = (*record.mark(0)?.end(), record.id(5));
+    let Head { term, .. } = record.leading(2, released).ok_or("no second leader was elected")?;
+
+    let late = record.appended().filter(|(head, _)| head.node == *node && head.t_ns >= released);
+    let late = Vec::from_iter(late.map(|(_, entry)| (entry.0, entry.1)));
+    let is_replaced = |(index, old): &&(u64, u64)| old < term && late.contains(&(*index, *term));
+    let (index, old) =
+        late.iter().find(is_replaced).ok_or("the follower replaced no entry that arrived late")?;
+    reached(format!(
+        "{node} resumed, got entry {index} of term {old}, and then that of term {term}"
+    ))
+}
+
 pub fn outdated_term(record: &Record) -> Reached {
     let connected = *record.period(EXPECTATIONS).ok_or("the script was cut short")?.start();
     let (longest, latest) = (record.at(1, connected), record.at(2, connected));

@@ -39,6 +39,7 @@ pub struct Operation {
 pub struct Promised {
     pub partial_partitions: bool,
     pub replies: bool,
+    pub admin_requests: bool,
 }
 
 /// A period of a run, in nanoseconds.
@@ -122,6 +123,7 @@ impl Record {
             promises: Promised {
                 partial_partitions: promises.serves_in_partial_partitions(options),
                 replies: promises.answers_each_request(options),
+                admin_requests: promises.grants_admin_requests(options),
             },
             election_timeout_ns: manifest.election_timeout_ms_max() * 1_000_000,
             op_timeout_ns: manifest.scenario.op_timeout.0.as_nanos() as u64,

@@ -493,6 +493,35 @@ pub fn first_read(script: &mut Script, also_writes: bool) {
     script.mark();
 }
 
+pub fn overlapping_appends(script: &mut Script, has_pre_vote: bool) {
+    let (old, new) = ((1, 5), (2, 5));
+    script.establish(1);
+
+    // Node 1 sends two entries to node 5, of which node 2 gets only the first.
+    script.withholding(&[old, new], |script| {
+        for followers in [&[2, 3, 5][..], &[5]] {
+            script.write(1, 1);
+            script.hold(star(1, followers), 0.2);
+        }
+        script.abandon_writes();
+
+        let elected = script.event(2, "leader", json!({}));
+        if has_pre_vote {
+            script.hold_until(star(2, &[3, 4]).with(&[new]), 8.0, elected);
+        } else {
+            script.elect(2, &[3, 4]);
+        }
+        script.write(2, 1);
+        script.hold(star(2, &[3, 4]).with(&[new]), 0.3);
+    });
+
+    // Node 5 finds the messages of both when it resumes, the older ones first.
+    for link in [old, new] {
+        script.hold(only(&[]).with(&[link]), 0.1);
+    }
+    script.hold(star(2, &[3, 4, 5]), 1.0);
+}
+
 pub fn outdated_term(script: &mut Script, has_pre_vote: bool) {
     script.establish(1);
     script.replicate(&[1], 1);

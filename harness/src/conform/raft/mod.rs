@@ -76,7 +76,7 @@ fn result_of(
         return Ok(row(case, Status::NotOffered, format!("needs {need}"), None));
     }
 
-    let is_large = case.needs.iter().any(|need| matches!(need, Need::Nodes(_)));
+    let is_large = case.nodes().is_some_and(|count| count > suite.base().nodes);
     match attempts::decide(case, suite, options) {
         // The system has served, but its file or the flags may exclude this kind of run.
         Err(error) if !case.is_staged() && error.is::<UsageError>() => {
