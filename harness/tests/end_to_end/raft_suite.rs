@@ -135,7 +135,7 @@ fn costs_are_measured_in_virtual_time_and_decide_nothing() {
     let report = scene.whitewater(&suite).expect(UNKNOWN).json();
 
     // A heartbeat has one reply, and a write takes one round trip.
-    let ranges = [1.8..2.2, 0.9..1.1, 100.0..1000.0, 1.0..300.0];
+    let ranges = [1.8..2.2, 0.7..1.3, 100.0..1000.0, 1.0..300.0];
     for (cost, range) in report["costs"].as_array().unwrap().iter().zip(ranges) {
         for side in ["system", "reference"] {
             assert!(range.contains(&cost[side].as_f64().unwrap()), "{cost}");

@@ -27,6 +27,8 @@ const FOLLOWER: Node = 2;
 /// appends.
 const RATE: f64 = 20.0;
 const HIGH_RATE: f64 = 400.0;
+/// Each client draws its share of reads, so a few clients may hardly write.
+const HIGH_RATE_CLIENTS: u32 = 12;
 /// In a variation, a high rate is one of these multiples of the scenario's.
 const RATE_FACTORS: [u32; 2] = [4, 8];
 /// The number of writes of large values, and their lengths in bytes.
@@ -116,6 +118,7 @@ impl Load {
         self.only_observe(0);
         match &self.purpose {
             Purpose::Suite { .. } => {
+                self.run.clients = self.run.clients.max(HIGH_RATE_CLIENTS);
                 (self.run.rate, self.length) = (Some(HIGH_RATE), Duration::from_secs(seconds));
             }
             // The run has twice the usual number of operations. A closed loop cannot be faster.

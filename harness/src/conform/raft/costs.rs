@@ -21,11 +21,12 @@ use crate::conform::Row;
 pub const ID: &str = "costs";
 
 /// The writes that are timed under each delay, and those that a follower misses.
-const TIMED_WRITES: usize = 4;
+const TIMED_WRITES: usize = 8;
 const MISSED_WRITES: usize = 30;
-/// The added delay of each link. The longer one is this fraction of an election timeout.
+/// The added delay of each link. The longer one is this fraction of the heartbeat interval, which
+/// some libraries also take as the timeout of a request.
 const SHORT_DELAY: Duration = Duration::from_millis(1);
-const LONG_DELAY_DIVISOR: u32 = 8;
+const LONG_DELAY_DIVISOR: u32 = 4;
 /// The seeds over which a figure is averaged, in protocol lockstep.
 const SEEDS: u64 = 3;
 
@@ -95,7 +96,7 @@ fn runs(suite: &Suite) -> anyhow::Result<Vec<Attempt>> {
 }
 
 fn long_delay(suite: &Suite) -> Duration {
-    suite.prepared.election_timeout() / LONG_DELAY_DIVISOR
+    Duration::from_millis(suite.terms.timing.heartbeat_ms) / LONG_DELAY_DIVISOR
 }
 
 fn steer(script: &mut Script, long_delay: Duration) {
