@@ -75,7 +75,7 @@ fn a_failure_in_a_branch_repeats_from_its_scenario_alone() {
     let failed_branch = (1..=20).find_map(|at| {
         let args = format!(
             "soak {SHORT} --bug forget-term-and-vote,read-without-quorum,commit-older-term --no-trace \
-             --jobs 1 --runs 15 --seed {at}00 --shrink 0s --out out"
+             --heuristics no-situations --jobs 1 --runs 15 --seed {at}00 --shrink 0s --out out"
         );
         scene.whitewater(&args);
         let summary = read_json(&scene.path("out/latest/summary.json"));
