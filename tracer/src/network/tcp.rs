@@ -161,7 +161,10 @@ impl Network {
             .set_nonblocking(true)
             .map_err(|error| TraceError::own("make a socket non-blocking", &error))?;
         let id = self.next_connection;
-        watch(&self.readable, &stream, id, Side::Caller)
+        // The socket is readable at once, but is not read before it opens. Thousands may wait for that
+        // during a partition, so they must not be ready in each `epoll_wait`.
+        self.readable
+            .add(&stream, event(EpollFlags::EPOLLONESHOT, id, Side::Caller))
             .map_err(|errno| TraceError::Own { what: "add a socket to epoll", errno })?;
         let mut filled = 0;
         let flags = MsgFlags::MSG_DONTWAIT | MsgFlags::MSG_NOSIGNAL;
@@ -325,6 +328,8 @@ impl Network {
         connection.is_open = true;
         let Connection { filled, ends: [caller, _], .. } = connection;
         if let Some(stream) = &mut caller.stream {
+            let _ =
+                self.readable.modify(&*stream, &mut event(EpollFlags::EPOLLIN, id, Side::Caller));
             while *filled > 0 {
                 let room = self.buffer.len().min(*filled);
                 match stream.read(&mut self.buffer[..room]) {
@@ -407,7 +412,11 @@ fn bind_hub(folder: &Path) -> io::Result<UnixListener> {
 }
 
 fn watch(readable: &Epoll, stream: &UnixStream, id: ConnectionId, side: Side) -> Result<(), Errno> {
-    readable.add(stream, EpollEvent::new(EpollFlags::EPOLLIN, id << 1 | side as u64))
+    readable.add(stream, event(EpollFlags::EPOLLIN, id, side))
+}
+
+fn event(flags: EpollFlags, id: ConnectionId, side: Side) -> EpollEvent {
+    EpollEvent::new(flags, id << 1 | side as u64)
 }
 
 /// Decodes an epoll token.
