@@ -250,6 +250,8 @@ scenario_keys! {
         episode: Option<Vec<Episode>>,
         /// A case of the Raft suite, which the seed varies. Its script replaces the random faults.
         situation: Option<String>,
+        /// Whether a node name that has stood for the leader keeps its node in the rest of the script.
+        keep_roles: Option<bool>,
     }
 }
 

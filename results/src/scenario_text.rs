@@ -92,6 +92,7 @@ fn with_keys(scenario: &Settings, comments: &[String], keys: &[&str]) -> String 
         ("topology", json!(scenario.topology)),
         ("min_ok_fraction", json!(scenario.min_ok_fraction)),
         ("situation", json!(scenario.situation)),
+        ("keep_roles", json!(scenario.keep_roles)),
         ("mark", json!(scenario.mark)),
     ] {
         line(&mut out, key, &value);

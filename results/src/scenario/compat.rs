@@ -211,6 +211,7 @@ later_keys! {
     min_ok_fraction: f64,
     episode: Vec<super::Episode>,
     situation: String,
+    keep_roles: bool,
 }
 
 impl PartialSettings {

@@ -3,6 +3,9 @@
 //! A record names nodes, but the fault often chose them by role: it isolated the leader, or killed
 //! the node that had just voted. Before injection, each such node is therefore replaced by the node
 //! that has its role now. The others keep their identity where possible.
+//!
+//! A [`RoleMap`] serves one fault. With `keep_roles`, a whole script shares the [`KeptRoles`], so
+//! that its later steps can name the leader that an earlier one has deposed.
 
 use std::collections::BTreeMap;
 
@@ -76,6 +79,45 @@ impl RoleMap {
     }
 }
 
+/// The permutation of a script with `keep_roles`.
+pub struct KeptRoles {
+    map: RoleMap,
+    /// The name that was last bound to a leader.
+    leader: Option<NodeId>,
+}
+
+impl KeptRoles {
+    pub fn new(nodes: &[NodeId]) -> KeptRoles {
+        let map = RoleMap(nodes.iter().map(|node| (node.clone(), node.clone())).collect());
+        KeptRoles { map, leader: None }
+    }
+
+    pub fn map(&self) -> &RoleMap {
+        &self.map
+    }
+
+    /// Lets `name` stand for `leader`. The leader's previous name gets the node that `name` had.
+    pub fn bind(&mut self, name: &NodeId, leader: &NodeId) {
+        let Some(earlier) = self.map.0.get(name).cloned() else { return };
+        let Some(node) = self.map.0.values_mut().find(|node| *node == leader) else { return };
+        *node = earlier;
+        self.map.0.insert(name.clone(), leader.clone());
+        self.leader = Some(name.clone());
+    }
+
+    /// Binds a name only if both the script and the run have changed their leader. A deposed leader
+    /// may still claim its role, and must not lose its name for that.
+    pub fn bind_successor(&mut self, name: &NodeId, leader: &NodeId) {
+        let has_changed = match &self.leader {
+            Some(previous) => previous != name && self.map.of(previous) != *leader,
+            None => true,
+        };
+        if has_changed {
+            self.bind(name, leader);
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -104,6 +146,24 @@ mod tests {
             (["n9", ""], ["n2", ""], ["n1", "n2", "n3"]),
         ] {
             assert_eq!(role_map(then, now), expected, "{then:?} {now:?}");
+        }
+    }
+
+    #[test]
+    fn a_deposed_leader_keeps_its_name() {
+        let nodes = ["n1", "n2", "n3"].map(NodeId::new);
+        let mut kept = KeptRoles::new(&nodes);
+        for (name, leader, expected) in [
+            ("n1", "n3", ["n3", "n2", "n1"]),
+            // The run has not elected a successor yet.
+            ("n2", "n3", ["n3", "n2", "n1"]),
+            ("n2", "n1", ["n3", "n1", "n2"]),
+            // An election that the script does not have.
+            ("n2", "n2", ["n3", "n1", "n2"]),
+            ("n9", "n2", ["n3", "n1", "n2"]),
+        ] {
+            kept.bind_successor(&name.into(), &leader.into());
+            assert_eq!(nodes.clone().map(|it| kept.map().of(&it)), expected.map(NodeId::new));
         }
     }
 

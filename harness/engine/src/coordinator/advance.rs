@@ -213,7 +213,7 @@ impl Coordinator {
         for node in self.faults.take_probes(now, &self.nodes) {
             self.clients.aim(&node, TargetedOp::Any);
         }
-        self.clients.arm(now, &self.nodes);
+        self.clients.arm(now, &mut self.nodes);
     }
 
     fn advance_operator(&mut self, now: Nanos, out: &mut Vec<Action>) {

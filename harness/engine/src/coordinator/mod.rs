@@ -169,6 +169,7 @@ impl Coordinator {
             nodes: Nodes::new(&plan.nodes)
                 .with_byzantine(plan.byzantine, model::byzantine_quorum(plan.family, members.len()))
                 .with_spared(plan.spared)
+                .with_kept_roles(plan.faults.keeps_roles)
                 .with_clients_at(&plan.clients.nodes)
                 .with_processes(plan.processes),
             exits: Exits::new(plan.exits),

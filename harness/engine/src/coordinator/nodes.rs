@@ -17,6 +17,7 @@ use std::collections::BTreeSet;
 
 use cluster::host::guardian::NodeSignal;
 use cluster::nemesis::NodeView;
+use cluster::nemesis::roles::KeptRoles;
 use cluster::nemesis::schedule::Turn;
 use cluster::net::FaultId;
 use cluster::system::Byzantine;
@@ -43,6 +44,8 @@ pub struct Nodes {
     /// Whether the driver has recognised a leader's messages.
     pub have_leader_messages: bool,
     election: Option<elections::Election>,
+    /// The nodes for which a script's names stand, with `keep_roles`.
+    kept_roles: Option<KeptRoles>,
     /// How many processes were started.
     starts: u64,
 }
@@ -152,6 +155,7 @@ impl Nodes {
             presumed_leader: None,
             have_leader_messages: false,
             election: None,
+            kept_roles: None,
             starts: 0,
             spared: 0,
         }

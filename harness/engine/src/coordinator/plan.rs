@@ -131,8 +131,10 @@ pub struct FaultPlan {
     pub keeps_majority: Option<Vec<&'static str>>,
     /// Whether records name the leader, because a replay may elect another.
     pub records_leaders: bool,
-    /// Whether trace events name the leader, because nodes have no `status`.
+    /// Whether trace events name the leader, for example because nodes have no `status`.
     pub follows_elections: bool,
+    /// Whether all steps of the script share one assignment of roles.
+    pub keeps_roles: bool,
     /// Whether a blocked link drops the segments of the kernel's TCP, which then backs off.
     pub has_backoff: bool,
 }

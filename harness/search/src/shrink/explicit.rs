@@ -37,10 +37,13 @@ pub fn of_run(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error> {
 /// A file of the run cannot be read.
 pub fn with_operations(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error> {
     let scenario = with_faults(run, manifest)?;
+    Ok(update!(Settings { op: recorded_script(run, manifest), ..scenario }))
+}
+
+fn recorded_script(run: &RunDir, manifest: &Manifest) -> Vec<ScriptedOp> {
     let healed = manifest.times.healed_at.unwrap_or(u64::MAX);
     let all = operations(run, manifest).into_iter().filter(|it| it.recorded.time() < healed);
-    let op = all.map(|it| it.scripted).collect();
-    Ok(update!(Settings { op, ..scenario }))
+    all.map(|it| it.scripted).collect()
 }
 
 /// The faults other than stalls, at the times at which they were injected. With fewer operations,
@@ -84,6 +87,11 @@ pub fn with_faults(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error>
         }
     }
 
+    // The recorded faults name the run's nodes, so the operations must not keep the script's names.
+    let Settings { keep_roles, op, mode, .. } = &manifest.scenario;
+    let was_renamed = *keep_roles == Some(true) && !op.is_empty();
+    let op = if was_renamed { recorded_script(run, manifest) } else { op.clone() };
+
     // Episodes end the workload themselves, long before their time limit.
     let healed = manifest.times.healed_at.filter(|_| !manifest.scenario.episodes().is_empty());
     let length =
@@ -93,6 +101,8 @@ pub fn with_faults(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error>
         seed: Some(manifest.seed),
         faults: vec!["none".into()],
         fault,
+        op,
+        keep_roles: keep_roles.filter(|_| *mode != Mode::Lockstep),
         episode: None,
         ..manifest.scenario.clone()
     }))

@@ -53,6 +53,10 @@ impl Faults {
             out.push(Action::Note(Note::GuessedLeader));
         }
 
+        if let Some((kept, leader)) = nodes.kept_roles() {
+            pending.keep_roles(kept, leader);
+        }
+
         let leader =
             nodes.known_leader().and_then(|at| nodes.iter().nth(at)).map(|it| it.id.clone());
         let (plan, impact) = match self.admitted_plan(&mut pending, leader.as_ref(), nodes) {

@@ -9,7 +9,7 @@ use std::iter::Peekable;
 use std::time::Duration;
 
 use cluster::nemesis::kinds::stall;
-use cluster::nemesis::roles::RoleMap;
+use cluster::nemesis::roles::{KeptRoles, RoleMap};
 use cluster::nemesis::schedule::moments::{self, Condition, Moment, Seen};
 use cluster::nemesis::schedule::stage;
 use cluster::nemesis::schedule::{Due, Turn};
@@ -38,6 +38,8 @@ pub struct PendingFault {
     pub targets: Vec<NodeId>,
     /// The nodes that had a role, such as leader, when the fault was recorded.
     roles: Roles,
+    /// Whether its targets are still the names of a script, and not yet nodes of this run.
+    has_script_names: bool,
     /// The parameters that a script fixes.
     pub params: Map<String, Json>,
     pub cause: Cause,
@@ -85,6 +87,7 @@ impl PendingFault {
             lasts: Some(nanos(due.lasts)),
             targets: Vec::new(),
             roles: Roles::default(),
+            has_script_names: false,
             params: Map::new(),
             cause: Cause::Schedule,
             is_triggered: false,
@@ -130,6 +133,7 @@ impl PendingFault {
             lasts: script.lasts.map(|lasts| nanos(lasts.0)),
             targets: script.targets,
             roles: script.roles,
+            has_script_names: true,
             params: script.params,
             cause: Cause::Schedule,
             is_triggered: false,
@@ -166,6 +170,21 @@ impl PendingFault {
         self.awaited.as_ref()?.0.trigger.site.as_deref()
     }
 
+    /// Binds its leader, and renames its nodes as the rest of the script does.
+    pub fn keep_roles(&mut self, kept: &mut KeptRoles, leader: Option<&NodeId>) {
+        if !(self.is_scripted && std::mem::take(&mut self.has_script_names)) {
+            return;
+        }
+        if let Some((name, leader)) = self.roles.leader.take().zip(leader) {
+            kept.bind(&name, leader);
+        }
+
+        let map = kept.map();
+        self.roles.node = self.roles.node.as_ref().map(|node| map.of(node));
+        self.targets = self.targets.iter().map(|node| map.of(node)).collect();
+        self.params = map.of_params(&self.params);
+    }
+
     /// Replaces the nodes that had a role in the recording with the current holders of those roles.
     pub fn recast(&mut self, nodes: &[NodeView], leader: Option<&NodeId>) {
         if self.roles.is_empty() {
@@ -183,6 +202,7 @@ impl PendingFault {
         for target in &mut self.targets {
             if let Some(node) = seen.named(target.as_str()) {
                 *target = node.clone();
+                self.has_script_names = false;
             }
         }
     }

@@ -3,6 +3,7 @@
 //! `status` is the best evidence, then `leader` events, and then the nodes' messages. The last
 //! resort is the node that acknowledged the latest write, which may be a follower that forwards.
 
+use cluster::nemesis::roles::KeptRoles;
 use protocol::NodeId;
 use serde_json::Value as Json;
 
@@ -56,6 +57,22 @@ impl Nodes {
     /// The known leader, or a presumed one if events show no elections.
     pub fn likely_leader(&self) -> Option<usize> {
         self.known_leader().or(self.presumed_leader.filter(|_| !self.have_elections()))
+    }
+
+    pub fn with_kept_roles(mut self, keeps_roles: bool) -> Nodes {
+        // A permutation could swap a correct node with a Byzantine one.
+        let may_permute = keeps_roles && self.byzantine.originals.is_empty();
+        self.kept_roles = may_permute.then(|| KeptRoles::new(&self.ids));
+        self
+    }
+
+    /// With `keep_roles`: the script's permutation, and the likely leader.
+    pub fn kept_roles(&mut self) -> Option<(&mut KeptRoles, Option<&NodeId>)> {
+        self.kept_roles.as_ref()?;
+
+        // A step may directly follow an election, which the next `status` has yet to show.
+        let leader = self.elected().or_else(|| self.likely_leader());
+        Some((self.kept_roles.as_mut()?, leader.map(|at| &self.ids[at])))
     }
 
     pub fn have_elections(&self) -> bool {

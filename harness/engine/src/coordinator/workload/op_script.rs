@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
+use cluster::nemesis::roles::KeptRoles;
 use cluster::nemesis::schedule::moments::{Condition, Seen};
 use protocol::NodeId;
 use results::script::{ScriptedOp, ScriptedStatement};
@@ -48,6 +49,8 @@ pub struct Scripted {
     pub node: Option<usize>,
     /// See [`ScriptedOp::leader`].
     leader: Option<usize>,
+    /// Whether `node` is still a name of the script, and not yet a node of this run.
+    has_script_name: bool,
     position: Option<u64>,
     pub statements: Vec<ScriptedStatement>,
 }
@@ -90,6 +93,7 @@ impl Script {
                 operation,
                 node,
                 leader,
+                has_script_name: !follows_event,
                 position: script.position,
                 statements: script.statements,
             };
@@ -146,6 +150,37 @@ impl Script {
     pub fn arm(&mut self, now: Nanos) {
         let elapsed = now.saturating_sub(self.began);
         self.triggered.iter_mut().for_each(|it| it.is_armed |= it.scripted.at <= elapsed);
+    }
+
+    /// Binds the leaders of the operations that are due, and renames their nodes as the rest of the
+    /// script does. `nodes` are those that serve clients.
+    pub fn keep_roles(
+        &mut self,
+        now: Nanos,
+        nodes: &[NodeId],
+        kept: &mut KeptRoles,
+        leader: Option<&NodeId>,
+    ) {
+        let elapsed = now.saturating_sub(self.began);
+        for queue in &mut self.queues {
+            let due = queue.partition_point(|it| it.at <= elapsed);
+            for scripted in queue.range_mut(..due).rev().take_while(|it| it.has_script_name) {
+                if let Some((name, leader)) = scripted.leader.take().zip(leader) {
+                    kept.bind_successor(&nodes[name], leader);
+                }
+
+                let node = scripted.node.map(|at| kept.map().of(&nodes[at]));
+                scripted.node = nodes.iter().position(|it| Some(it) == node.as_ref());
+                scripted.has_script_name = false;
+
+                // A watch or a local read names its node in the request.
+                if let Some(serde_json::Value::String(name)) =
+                    scripted.operation.value.get_mut("node")
+                {
+                    *name = kept.map().of(&NodeId::new(name.as_str())).to_string();
+                }
+            }
+        }
     }
 
     /// Queues the operations that an event of `node` at `time` triggers. Returns whether there are any.

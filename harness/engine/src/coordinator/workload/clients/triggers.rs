@@ -90,11 +90,14 @@ impl Clients {
     }
 
     /// Arms the script's due triggers, and tells it which node leads.
-    pub fn arm(&mut self, now: Nanos, nodes: &Nodes) {
+    pub fn arm(&mut self, now: Nanos, nodes: &mut Nodes) {
         let Some(script) = &mut self.source.script else { return };
         let leader = nodes.known_leader().map(|at| &nodes.ids[at]);
         script.leader = self.plan.nodes.iter().position(|it| Some(it) == leader).or(script.leader);
         script.arm(now);
+        if let Some((kept, leader)) = nodes.kept_roles() {
+            script.keep_roles(now, &self.plan.nodes, kept, leader);
+        }
     }
 
     /// Schedules the operations that wait for this event, which happened `late` nanoseconds ago.
