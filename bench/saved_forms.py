@@ -30,6 +30,7 @@ def edn(value: Any) -> str:
 
 def nemesis(run: Path) -> Iterator[tuple[int, str, str]]:
     """The time, function and result of partitions, kills and pauses. Jepsen has no other of our faults."""
+    partitions: dict[int, str] = {}
     for fault in records(run / "faults.jsonl"):
         group, begins = fault["fault"].split("-")[0], fault["op"] == "inject"
         if fault["op"] not in ("inject", "heal"):
@@ -39,24 +40,30 @@ def nemesis(run: Path) -> Iterator[tuple[int, str, str]]:
             yield fault["time"], group if begins else {"kill": "start", "pause": "resume"}[group], edn(dict.fromkeys(fault["targets"], ""))
         elif group == "partition" and begins:
             links = [link.split("->") for link in fault["params"].get("links", [])]
-            yield fault["time"], "start-partition", f"[:isolated {edn({to: [a for a, b in links if b == to] for _, to in links})}]"
+            partitions[fault["id"]] = f"[:isolated {edn({to: [a for a, b in links if b == to] for _, to in links})}]"
+            yield fault["time"], "start-partition", partitions[fault["id"]]
         elif group == "partition":
+            # Jepsen can only heal all partitions at once.
+            partitions.pop(fault["id"], None)
             yield fault["time"], "stop-partition", ":network-healed"
+            yield from ((fault["time"], "start-partition", it) for it in partitions.values())
 
 
-def save_as_jepsen(run: Path, out: Path) -> None:
+def save_as_jepsen(run: Path, out: Path, has_nemesis: bool) -> None:
     """Writes `history.edn` and the head of `jepsen.log`. Threads are bound to nodes, and no event names its node."""
     scenario = json.loads((run / "run.json").read_text())["scenario"]
     nodes = [f"n{at + 1}" for at in range(scenario["nodes"])]
     threads = scenario["clients"] * len(nodes)
     crashes: Counter[int] = Counter()
-    lines = [(time, f":process :nemesis, :type :info, :f :{f}, :value {it}") for time, f, value in nemesis(run) for it in ("nil", value)]
+    faults = nemesis(run) if has_nemesis else []
+    lines = [(time, f":process :nemesis, :type :info, :f :{f}, :value {it}") for time, f, value in faults for it in ("nil", value)]
 
     for call, reply in operations(run):
         thread = call["process"] % scenario["clients"] * len(nodes) + nodes.index(reply.get("node") or "n1")
         for event in (call, reply):
-            value = None if event["f"] == "read" and event["type"] != "ok" else event["value"]
-            text = f":type :{event['type']}, :f :{event['f']}, :value {edn([event['key'], value])}"
+            value = None if event["f"] == "read" and event["type"] != "ok" else event.get("value")
+            value = value if event.get("key") is None else [event["key"], value]
+            text = f":type :{event['type']}, :f :{event['f']}, :value {edn(value)}"
             text += f", :error {edn(event['error'])}" if "error" in event else ""
             lines.append((event["time"], f":process {thread + threads * crashes[thread]}, {text}"))
         crashes[thread] += reply["type"] == "info"
