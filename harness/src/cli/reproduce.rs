@@ -22,10 +22,12 @@ use serde_json::{Value as Json, json};
 use super::output::{BOLD, YELLOW};
 use super::scenario_flags::{OverrideFlags, ScenarioFlags};
 use super::terminal::Terminal;
+use super::text::Page;
 use super::verdict_text::{self, TEXT_AT, plural, shown};
 use super::{Format, help, output, report, runtime};
 
 const BUDGET_DEFAULT: Duration = Duration::from_secs(120);
+const SHRINK_DEFAULT: Span = Span(Duration::from_secs(60));
 /// The maximum number of untranslated items in the text output. The JSON output lists them all.
 const UNTRANSLATED_SHOWN: usize = 20;
 
@@ -76,6 +78,9 @@ pub struct HistoryFlags {
     /// First seed of the search [default: 1].
     #[arg(long, help_heading = "Search")]
     seed: Option<u32>,
+    /// Time budget for shrinking the run that has the anomaly; `0s` disables that [default: 1m].
+    #[arg(long, value_name = "TIME", help_heading = "Search")]
+    shrink: Option<Span>,
     #[command(flatten)]
     pub scenario: ScenarioFlags,
 }
@@ -99,7 +104,7 @@ impl HistoryFlags {
             system: self.scenario.system.clone(),
             ..self.scenario.overrides.keys()
         });
-        let has_own = self.model.is_some() || self.seed.is_some();
+        let has_own = self.model.is_some() || self.seed.is_some() || self.shrink.is_some();
         if has_own || self.scenario.scenario() != allowed {
             return Err(usage(
                 "a run directory fixes its scenario: to change it, pass the run's history.jsonl to \
@@ -153,7 +158,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let Arguments { history, runs, jobs, flags, output } = arguments;
     let name = shown(history);
     match history_at(history)? {
-        Some(source) => search(&source, flags, (*runs, *jobs), output),
+        Some(source) => search(&source, flags, (*runs, *jobs), Nodes::ByRole, output),
         None if history.exists() => Err(usage(format!(
             "{name} is a run directory: use `whitewater replay`, or name the run's history.jsonl"
         ))
@@ -162,19 +167,34 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     }
 }
 
+/// Which of a run's nodes stands for a node of the history.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Nodes {
+    ByRole,
+    ByName,
+}
+
 /// Translates the history into scenarios, searches them for its anomaly, and returns the exit code.
 pub fn search(
     source: &HistorySource,
     flags: &HistoryFlags,
     (runs, jobs): (Option<u32>, Option<u32>),
+    nodes: Nodes,
     &OutputFlags { ref out, verbose, format }: &OutputFlags,
 ) -> anyhow::Result<u8> {
     // `--init` describes the history; the system starts in its own initial state.
     let scenario = flags.scenario.without_init();
     let budget = scenario.budget.map_or(BUDGET_DEFAULT, |budget| budget.time);
+    if !["system", "bug", "binary"].iter().any(|key| scenario.keys().contains(key)) {
+        output::print_note(
+            "searching the reference Raft, which is correct: name your own system with --system",
+        );
+    }
+
     let (runtime, cpu) = (runtime()?, CpuMeter::start());
-    let reproduction =
+    let mut reproduction =
         Reproduction::open(source, flags.rules()?, scenario, runtime.handle(), &Terminal)?;
+    reproduction.candidates.has_roles = nodes == Nodes::ByRole;
     if format == Format::Text {
         print_translation(&reproduction, budget);
     }
@@ -198,15 +218,33 @@ pub fn search(
         }
     }
 
-    match format {
-        Format::Text => {
-            print_outcome(&reproduction, &outcome, verbose);
-            super::outcomes::print_total_cpu_time(cpu.elapsed());
-        }
-        Format::Json => {
-            output::print_json(&as_json(&reproduction, &outcome, began.elapsed(), cpu.elapsed()))
+    let mut json = as_json(&reproduction, &outcome, began.elapsed(), cpu.elapsed());
+    if format == Format::Text {
+        print_outcome(&reproduction, &outcome, verbose);
+        super::outcomes::print_total_cpu_time(cpu.elapsed());
+    }
+
+    let budget = flags.shrink.unwrap_or(SHRINK_DEFAULT);
+    if let Some(hit) = outcome.hit.as_ref().filter(|it| it.is_same_kind && !budget.0.is_zero()) {
+        let signature = reproduction.signature(hit);
+        match super::shrink::found_run(hit.run.path(), signature, (budget, jobs), format) {
+            Ok(None) => {}
+            Ok(Some((scenario, path))) => {
+                json["scenario"] = json!(path);
+                if let Some(others) = reproduction.others_in(scenario, runtime.handle()) {
+                    let (others, run) = (listed(&others), shown(hit.run.path()));
+                    output::print_note(&format!(
+                        "the shrunk scenario shows another anomaly, {others}; the run {run} has the history's"
+                    ));
+                }
+            }
+            Err(error) => output::print_note(&format!("the run was not shrunk: {error}")),
         }
     }
+    if format == Format::Json {
+        output::print_json(&json);
+    }
+
     Ok(match outcome {
         Outcome { hit: Some(_), .. } => exit_code::VIOLATION,
         Outcome { has_harness_failure: true, .. } => exit_code::HARNESS_FAILURE,
@@ -220,7 +258,7 @@ fn listed(anomalies: &[Anomaly]) -> String {
 }
 
 fn print_translation(reproduction: &Reproduction, budget: Duration) {
-    let Reproduction { wanted, untranslated, candidates, prepared, .. } = reproduction;
+    let Reproduction { wanted, candidates, prepared, .. } = reproduction;
     let count = |count: usize, noun| plural(count as u64, noun);
     let mut page = output::results_page();
     page.item(0, (BOLD, "history"), TEXT_AT, &format!("violates {}", listed(wanted)));
@@ -234,16 +272,14 @@ fn print_translation(reproduction: &Reproduction, budget: Duration) {
     if !candidates.outages.is_empty() {
         parts.push(format!("faults are guessed for {}", count(candidates.outages.len(), "outage")));
     }
+    if candidates.has_roles && candidates.nodes.len() > 1 {
+        parts.push(candidates.leaders.source.summary().into());
+    }
     if !candidates.recording.is_timed {
         parts.push("no timestamps in nanoseconds, so events are evenly spaced".into());
     }
     page.item(0, (BOLD, "scenario"), TEXT_AT, &parts.join("; "));
-    for (what, times) in untranslated.iter().take(UNTRANSLATED_SHOWN) {
-        page.item(0, (YELLOW, "differs"), TEXT_AT, &format!("{times} × {what}"));
-    }
-    if untranslated.len() > UNTRANSLATED_SHOWN {
-        page.item(0, (YELLOW, "differs"), TEXT_AT, "more: --format json lists all");
-    }
+    list_untranslated(&mut page, reproduction);
     let search = format!(
         "{}, {}, workload {}, {}, for up to {} (--budget)",
         candidates.base.system,
@@ -254,6 +290,43 @@ fn print_translation(reproduction: &Reproduction, budget: Duration) {
     );
     page.item(0, (BOLD, "search"), TEXT_AT, &search);
     output::print(page);
+}
+
+fn list_untranslated(page: &mut Page, Reproduction { untranslated, .. }: &Reproduction) {
+    for (what, times) in untranslated.iter().take(UNTRANSLATED_SHOWN) {
+        page.item(0, (YELLOW, "differs"), TEXT_AT, &format!("{times} × {what}"));
+    }
+    if untranslated.len() > UNTRANSLATED_SHOWN {
+        page.item(0, (YELLOW, "differs"), TEXT_AT, "more: --format json lists all");
+    }
+}
+
+/// Says what a search without the history's anomaly has tested, and what it has not.
+fn describe_miss(page: &mut Page, reproduction: &Reproduction, outcome: &Outcome) {
+    if let [ok, all @ (1..)] = outcome.operations {
+        let faults = outcome.faults.iter().map(|(group, count)| format!("{count} × {group}"));
+        let faults = match Vec::from_iter(faults).join(", ") {
+            list if list.is_empty() => "no fault took effect".to_owned(),
+            list => format!("these faults took effect: {list}"),
+        };
+        let text = format!("{ok} of {all} operations succeeded; {faults}");
+        page.item(0, (BOLD, "tested"), TEXT_AT, &text);
+    }
+    if let Some(why) = &outcome.last_doubt {
+        page.item(0, (YELLOW, "unknown"), TEXT_AT, &format!("the last inconclusive run, {why}"));
+    }
+
+    for (is_reached, label, text) in [
+        (true, "reached", "these cases of the Raft suite"),
+        (false, "tried", "these cases, but no trace shows that they were reached"),
+    ] {
+        let cases = outcome.situations.iter().filter(|(_, it)| **it == is_reached);
+        let ids = Vec::from_iter(cases.map(|(id, _)| *id));
+        if !ids.is_empty() {
+            page.item(0, (BOLD, label), TEXT_AT, &format!("{text}: {}", ids.join(", ")));
+        }
+    }
+    list_untranslated(page, reproduction);
 }
 
 fn print_outcome(reproduction: &Reproduction, outcome: &Outcome, verbose: bool) {
@@ -271,9 +344,7 @@ fn print_outcome(reproduction: &Reproduction, outcome: &Outcome, verbose: bool) 
             some => format!("not reproduced in {runs} ({some} inconclusive)"),
         };
         page.item(0, (YELLOW, "result"), TEXT_AT, &text);
-        if let [ok, all @ (1..)] = outcome.operations {
-            page.item(0, (BOLD, "tested"), TEXT_AT, &format!("{ok} of {all} operations succeeded"));
-        }
+        describe_miss(&mut page, reproduction, outcome);
         return output::print(page);
     };
     page.line(String::new());
@@ -294,7 +365,11 @@ fn print_outcome(reproduction: &Reproduction, outcome: &Outcome, verbose: bool) 
         ),
     };
     page.item(0, (BOLD, "result"), TEXT_AT, &text);
-    page.item(0, (BOLD, "found by"), TEXT_AT, hit.tactic.summary());
+    let case = hit.situation.map(|id| format!(": {id}")).unwrap_or_default();
+    page.item(0, (BOLD, "found by"), TEXT_AT, &format!("{}{case}", hit.tactic.summary()));
+    if !hit.is_same_kind {
+        describe_miss(&mut page, reproduction, outcome);
+    }
     output::print(page);
 }
 
@@ -308,6 +383,8 @@ fn as_json(reproduction: &Reproduction, outcome: &Outcome, took: Duration, cpu: 
         "operations": candidates.scriptable,
         "faults": candidates.faults.len(),
         "outages": candidates.outages.len(),
+        "leaders": candidates.leaders.source,
+        "situations": outcome.situations,
         "untranslated": reproduction.untranslated,
         "runs": outcome.runs,
         "inconclusive": outcome.inconclusive,
@@ -317,6 +394,8 @@ fn as_json(reproduction: &Reproduction, outcome: &Outcome, took: Duration, cpu: 
         "same_kind": hit.map(|hit| hit.is_same_kind),
         "found": hit.map(|hit| &hit.found),
         "tactic": hit.map(|hit| hit.tactic),
+        "situation": hit.and_then(|hit| hit.situation),
+        "scenario": null,
         "run": hit.map(|hit| hit.run.id()),
         "directory": hit.map(|hit| hit.run.path()),
     })

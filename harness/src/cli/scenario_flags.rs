@@ -11,7 +11,7 @@ use results::{BudgetLimits, Date, PartialSettings, Span};
 use serde_json::Value as Json;
 
 /// Flags that override the system file.
-#[derive(Args)]
+#[derive(Args, Default)]
 pub struct OverrideFlags {
     /// Run your own build of the system instead of building it.
     #[arg(long, value_name = "PATH", help_heading = "System")]

@@ -137,7 +137,8 @@ fn reproduce_translates_the_requests_of_a_report() {
     scene.file(OPERATIONS, sequence(vec![put("a", 2), put("b", 3), put("c", 2)]));
 
     let flags = "--system s.toml --env WORKLOAD=revisioned-kv --runs 1 --jobs 1 --budget 10m";
-    let found = scene.whitewater(&format!("reproduce report {flags} --format json")).json();
+    let found =
+        scene.whitewater(&format!("reproduce report {flags} --shrink 0s --format json")).json();
     assert!(found["workload"] == "revisioned-kv" && found["operations"] == 3, "{found}");
     assert_eq!(found["untranslated"], json!({}));
 }

@@ -24,8 +24,7 @@ fn stale_read() -> String {
 fn a_jepsen_history_becomes_a_run_that_replays_and_exports_its_faults() {
     let scene = Scene::new("reproduce");
     scene.file("history.txt", stale_read());
-    let args =
-        "reproduce history.txt --bug read-without-quorum --budget 10m --out out --format json";
+    let args = "reproduce history.txt --bug read-without-quorum --budget 10m --shrink 0s --out out --format json";
     let found = scene.whitewater(args).expect(VIOLATION).json();
     assert!(found["same_kind"] == true && found["nodes"] == 3 && found["faults"] == 1, "{found}");
     assert!(found["untranslated"].to_string().contains("bitflip"), "{found}");
@@ -45,6 +44,72 @@ fn a_jepsen_history_becomes_a_run_that_replays_and_exports_its_faults() {
     assert_eq!(correct["faults"], faults.matches(r#""op":"inject""#).count(), "{correct}");
     assert_eq!(correct["runs"], 2);
     assert!(scene.runs("none").is_empty());
+}
+
+#[test]
+#[ignore = "second tier"]
+fn the_deposed_leader_is_found_by_role_and_its_shrunk_scenario_fails() {
+    let scene = Scene::new("reproduce-roles");
+    let events = [
+        (0, "0 :type :invoke :f :write :value 1 :node :a"),
+        (10, "0 :type :ok :f :write :value 1 :node :a"),
+        (1000, ":nemesis :type :info :f :start :value [:isolated {:a [:b :c] :b [:a] :c [:a]}]"),
+        (31000, "1 :type :invoke :f :write :value 2 :node :b"),
+        (31010, "1 :type :ok :f :write :value 2 :node :b"),
+        (31020, "0 :type :invoke :f :read :node :a"),
+        (31030, "0 :type :ok :f :read :value 1 :node :a"),
+    ];
+    let lines = events.map(|(ms, it)| format!("{{:time {} :process {it}}}\n", ms * 1_000_000_u64));
+    scene.file("h.edn", lines.concat());
+
+    // A few scenarios suffice, whichever node leads.
+    let search = "reproduce h.edn --bug read-without-quorum --runs 4 --budget 10m --format json";
+    for seed in 1..=4 {
+        let found = scene.whitewater(&format!("{search} --shrink 0s --seed {seed}"));
+        let found = found.expect(VIOLATION).json();
+        assert!(found["same_kind"] == true && found["leaders"] == "writes", "{found}");
+    }
+
+    let found = scene.whitewater(&format!("{search} --shrink 10m")).expect(VIOLATION).json();
+    let shrunk = found["scenario"].as_str().unwrap();
+    scene.whitewater(&format!("run {shrunk}")).expect(VIOLATION);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_replay_in_real_time_keeps_an_operation_at_the_node_of_its_fault() {
+    let scene = Scene::new("reproduce-kept-roles");
+    scene.file(
+        "s.toml",
+        "nodes = 3\ntime_limit = '2s'\nmin_ok = 1\nfaults = []\nkeep_roles = true
+        fault = [{ kind = 'pause-one', at = '500ms', for = '1s', targets = ['n3'], roles = { leader = 'n3' } }]
+        op = [{ client = 0, at = '1s', f = 'write', key = 'k0', value = 7, node = 'n3' }]",
+    );
+    for command in ["run s.toml --mode stdio --seed 1 --out a", "replay a/latest --out b"] {
+        let done = scene.whitewater(command);
+        let first = |file: &str| {
+            let path = scene.path(&format!("{}/latest/{file}", &command[command.len() - 1..]));
+            let text = std::fs::read_to_string(path).unwrap();
+            let line = text.lines().find(|it| !it.contains("nemesis")).unwrap();
+            serde_json::from_str::<serde_json::Value>(line).unwrap()
+        };
+        assert_eq!(first("history.jsonl")["node"], first("faults.jsonl")["targets"][0], "{done}");
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_miss_on_the_reference_raft_warns_and_says_what_it_tested() {
+    let scene = Scene::new("reproduce-miss");
+    scene.file("history.txt", stale_read());
+    let done = scene.whitewater("reproduce history.txt --runs 5 --budget 10m").expect(UNKNOWN);
+    assert!(done.stderr.contains("--system"), "{done}");
+
+    let words = done.words();
+    let (_, miss) = words.split_once("not reproduced in 5 runs").unwrap();
+    for part in ["× partition", "deposed-leader", "bitflip"] {
+        assert!(miss.contains(part), "{part}: {words}");
+    }
 }
 
 #[test]
@@ -113,7 +178,9 @@ fn the_history_of_each_workload_is_checked_and_reproduced_without_its_run() {
 
         for history in ["h.jsonl", "h.edn"] {
             scene.whitewater(&format!("check {history}")).expect(VIOLATION);
-            let search = format!("reproduce {history} {flags} --runs 1 --budget 10m --format json");
+            let search = format!(
+                "reproduce {history} {flags} --runs 1 --budget 10m --shrink 0s --format json"
+            );
             let found = scene.whitewater(&search).expect(VIOLATION).json();
             assert!(
                 found["same_kind"] == true && workload.split(',').any(|it| found["workload"] == it),
@@ -158,7 +225,7 @@ fn a_set_becomes_keys_or_is_refused_with_the_requests_that_the_client_lacks() {
             .concat(),
     );
     let search = |flags| {
-        scene.whitewater(&format!("reproduce h.edn --system s.toml --env WORKLOAD=set --runs 1 --jobs 1 --format json {flags}"))
+        scene.whitewater(&format!("reproduce h.edn --system s.toml --env WORKLOAD=set --runs 1 --jobs 1 --shrink 0s --format json {flags}"))
     };
 
     let found = search("--env ONLY=read,write --budget 10m").expect(VIOLATION).json();
@@ -187,7 +254,8 @@ fn gets_and_puts_of_porcupine_become_reads_and_writes() {
     });
     scene.file("h.json", serde_json::to_string(&history).unwrap());
 
-    let flags = "--system s.toml --env WORKLOAD=read-write --runs 1 --jobs 1 --budget 10m";
+    let flags =
+        "--system s.toml --env WORKLOAD=read-write --runs 1 --jobs 1 --budget 10m --shrink 0s";
     let found = scene
         .whitewater(&format!("reproduce h.json {flags} --format json"))
         .expect(VIOLATION)

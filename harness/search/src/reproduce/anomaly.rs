@@ -14,6 +14,8 @@ use serde::Serialize;
 pub const LINEARIZABLE: &str = "linearizable";
 pub const STALE_READ: &str = "stale-read";
 pub const LOST_WRITE: &str = "lost-write";
+pub const DIRTY_READ: &str = "dirty-read";
+pub const DUPLICATE: &str = "duplicate";
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Anomaly {
@@ -22,6 +24,9 @@ pub struct Anomaly {
     pub names: BTreeSet<String>,
     #[serde(skip)]
     signatures: Vec<Signature>,
+    /// Whether it is known to be none of the anomalies that its check names.
+    #[serde(skip)]
+    pub excludes_named: bool,
 }
 
 impl Anomaly {
@@ -33,7 +38,8 @@ impl Anomaly {
                 let signatures = Vec::from_iter(found.iter().map(|it| it.signature.recurrence()));
                 let names = signatures.iter().map(|it| it.cause().to_owned());
                 let names = names.filter(|name| !name.is_empty()).collect();
-                Anomaly { check: found[0].check.name.clone(), names, signatures }
+                let check = found[0].check.name.clone();
+                Anomaly { check, names, signatures, excludes_named: false }
             })
             .collect()
     }
@@ -43,9 +49,9 @@ impl Anomaly {
         self.check == LINEARIZABLE && self.names.iter().all(|it| it == STALE_READ)
     }
 
-    pub fn rename(&mut self, name: &str) {
-        (self.names, self.signatures) =
-            ([name.to_owned()].into(), vec![Signature::new(&self.check, name)]);
+    pub fn rename(&mut self, names: &BTreeSet<&str>) {
+        self.signatures = names.iter().map(|name| Signature::new(&self.check, *name)).collect();
+        self.names = names.iter().map(|name| (*name).to_owned()).collect();
     }
 
     /// Whether an acknowledged write is lost, in whatever data type.
@@ -56,6 +62,9 @@ impl Anomaly {
     }
 
     pub fn is_same_kind(&self, other: &Anomaly) -> bool {
+        if self.excludes_named && !other.names.is_empty() {
+            return false;
+        }
         self.is_loss() && other.is_loss()
             || self
                 .signatures

@@ -97,6 +97,11 @@ struct Call<'a> {
 }
 
 impl Call<'_> {
+    fn aims_at_leader(&self) -> bool {
+        const LEADERS: [&str; 3] = ["leader", "primary", "primaries"];
+        self.has(&LEADERS) || LEADERS.iter().any(|it| self.request.value == *it)
+    }
+
     fn words(&self) -> impl Iterator<Item = &str> {
         self.result.f.split(['-', '_'])
     }
@@ -120,13 +125,21 @@ pub fn translate(recording: &Recording) -> Translation {
             next.f == request.f && cluster.may_pair(&request.value, &next.value)
         };
         let call = Call { request, result: events.next_if(completes).unwrap_or(request), cluster };
+        let before = translation.faults.len();
         if !call.result.has_failed && translation.jepsen(&call).is_some() {
+            if let [fault] = &mut translation.faults[before..]
+                && let [target] = &fault.targets[..]
+                && call.aims_at_leader()
+            {
+                fault.leader = Some(target.clone());
+            }
             continue;
         }
         translation
             .list(&call, if call.result.has_failed { "it failed" } else { "unknown effect" });
-        let ended =
-            translation.unknown_start.take_if(|it| it.replace("start", "stop") == request.f);
+        let is_ended_by =
+            |start: &mut String| *start != request.f && start.replace("start", "stop") == request.f;
+        let ended = translation.unknown_start.take_if(is_ended_by);
         if ended.is_none() {
             translation.unknown_start = Some(request.f.clone());
             translation.unknown.push(request.at..events.peek().map_or(f64::MAX, |next| next.at));
@@ -401,16 +414,18 @@ pub struct Outage {
     pub clients: BTreeSet<u32>,
 }
 
-/// Merges timeouts, gaps between successes and the intervals of unknown nemeses.
-pub fn outages(operations: &[Operation], unknown: &[Range<Seconds>]) -> Vec<Outage> {
-    let with = |outcome| operations.iter().filter(move |op| op.outcome == outcome);
-    let mut successes: Vec<Seconds> = with(EventKind::Ok).map(|op| op.end).collect();
-    successes.sort_by(f64::total_cmp);
+/// The periods without a success that are much longer than usual. `successes` are in order.
+pub fn gaps(successes: &[Seconds]) -> Vec<Range<Seconds>> {
     let mean = successes.last().map_or(0.0, |last| last / successes.len() as f64);
     let gaps = successes.windows(2).map(|pair| pair[0]..pair[1]);
-    let gaps = gaps.filter(|gap| gap.end - gap.start > GAP_MIN.max(mean * GAP_FACTOR));
-    let mut hints: Vec<_> = gaps.chain(unknown.iter().cloned()).map(|it| (it, None)).collect();
-    hints.extend(with(EventKind::Info).map(|op| (op.start..op.end, Some(op.client))));
+    gaps.filter(|gap| gap.end - gap.start > GAP_MIN.max(mean * GAP_FACTOR)).collect()
+}
+
+/// Merges the timeouts of operations with other periods that suggest a fault.
+pub fn outages(operations: &[Operation], periods: &[Range<Seconds>]) -> Vec<Outage> {
+    let mut hints: Vec<_> = periods.iter().map(|it| (it.clone(), None)).collect();
+    let timeouts = operations.iter().filter(|op| op.outcome == EventKind::Info);
+    hints.extend(timeouts.map(|op| (op.start..op.end, Some(op.client))));
     hints.sort_by(|(a, _), (b, _)| a.start.total_cmp(&b.start));
     let mut outages: Vec<Outage> = Vec::new();
     for (Range { start, end }, client) in hints {

@@ -1,11 +1,12 @@
-//! Tells a lost write from a stale read. Both violate linearizability in the same way, but a lost
-//! write never returns.
+//! Names violations of linearizability. A lost write and a stale read look the same to the checker,
+//! but a lost write never returns.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use checker::history::EventKind;
 use checker::value::Value;
 
+use super::anomaly::{DIRTY_READ, DUPLICATE};
 use super::recording::{Operation, Recording, Seconds};
 
 /// Without faults, replicas are assumed to lag less than this.
@@ -46,7 +47,7 @@ fn objects(recording: &Recording) -> impl Iterator<Item = Object<'_>> {
     objects.into_values()
 }
 
-fn written(write: &Operation) -> &Value {
+pub fn written(write: &Operation) -> &Value {
     let value = &write.invocation.value;
     value.as_list().filter(|_| &*write.invocation.f == "cas").and_then(<[_]>::last).unwrap_or(value)
 }
@@ -79,16 +80,40 @@ impl<'a> Object<'a> {
     }
 }
 
-/// Whether a cited read lacks an acknowledged write.
+/// The reads that are examined: those of the counterexample, and the last ones.
+fn examined<'a>(reads: &[Read<'a>]) -> impl Iterator<Item = Read<'a>> {
+    let latest = reads.iter().rev().copied();
+    latest.clone().filter(|it| it.op.is_cited).take(READERS_MAX).chain(latest.take(READERS_MAX))
+}
+
+/// Whether a read lacks an acknowledged write.
 pub fn has_stale_read(recording: &Recording) -> bool {
-    objects(recording).any(|it| {
-        it.reads
-            .iter()
-            .rev()
-            .filter(|read| read.op.is_cited)
-            .take(READERS_MAX)
-            .any(|read| it.missed(*read).is_some())
-    })
+    objects(recording).any(|it| examined(&it.reads).any(|read| it.missed(read).is_some()))
+}
+
+/// The anomalies of reads of a set or log that have an element more often than it was added.
+pub fn surplus(recording: &Recording) -> BTreeSet<&'static str> {
+    // How often each element may have been added. It is zero if all attempts failed.
+    let mut added: HashMap<_, usize> = HashMap::new();
+    for op in recording.operations.iter().filter(|it| !it.is_read()) {
+        *added.entry((&op.invocation.key, written(op))).or_default() +=
+            usize::from(op.outcome != EventKind::Fail);
+    }
+
+    let mut names = BTreeSet::new();
+    for object in objects(recording) {
+        for Read { op, result } in examined(&object.reads) {
+            let mut shown: HashMap<_, usize> = HashMap::new();
+            for element in result.items().unwrap_or_default() {
+                *shown.entry(element).or_default() += 1;
+            }
+            names.extend(shown.into_iter().filter_map(|(element, times)| {
+                let allowed = *added.get(&(&op.invocation.key, element))?;
+                (times > allowed).then_some(if allowed == 0 { DIRTY_READ } else { DUPLICATE })
+            }));
+        }
+    }
+    names
 }
 
 /// The first lost write, and the last read of its key. `healed` is the end of the last fault, if

@@ -4,26 +4,37 @@
 //! scenarios, which run until one shows the same kind of anomaly.
 //!
 //! `subject` checks the history, and `loss` refines its anomaly. `recording` reads it, and `reports`
-//! the values of its nemesis events. `faults`, `operations` and `requests` translate it. `workload`
-//! and this module fit the result to a system, `candidates` draws scenarios, and `strategy` runs them.
+//! the values of its nemesis events. `faults`, `operations` and `requests` translate it, and
+//! `leaders` infers its roles, in part from `node_logs`. `workload` and this module fit the result to
+//! a system. `candidates` draws scenarios, from a `window` of the history with its `schedule` and
+//! `clock`, or from the `suspects` of the anomaly. `strategy` runs them.
 
 mod anomaly;
 mod candidates;
+mod choices;
+mod clock;
 mod faults;
+mod leaders;
 mod loss;
+mod node_logs;
 mod operations;
 mod recording;
 mod reports;
 mod requests;
+mod schedule;
 mod strategy;
 mod subject;
+mod suspects;
 #[cfg(test)]
 mod tests;
+mod window;
 mod workload;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
+use checker::history::EventKind;
 use checker::transactions::Isolation;
 use cluster::nemesis;
 use cluster::system::{Reads, System};
@@ -34,16 +45,20 @@ use results::{BudgetLimits, PartialSettings, Settings, Span};
 use tokio::runtime::Handle;
 
 pub use self::anomaly::Anomaly;
-use self::candidates::{Candidates, GUESSES};
+use self::candidates::Candidates;
 use self::faults::{Fault, Translation, Untranslated};
-use self::operations::Translator;
-use self::recording::Recording;
+use self::leaders::{Leaders, Reply, Term};
+use self::node_logs::Win;
+use self::operations::{Translator, keys};
+use self::recording::{Recording, Seconds};
+use self::schedule::{DELAY, GUESSES};
 pub use self::strategy::{Limits, Outcome};
 use self::subject::Subject;
 use super::frontend::{Frontend, usage};
 use super::interrupts::Interrupts;
 use super::launcher::require_privileges;
 use crate::run::{self, Prepared, UsageError};
+use crate::situations::cases;
 
 /// The default time limit of a scenario is at most this.
 const TIME_LIMIT_MAX: Duration = Duration::from_secs(20);
@@ -73,7 +88,7 @@ impl Reproduction {
         runtime: &Handle,
         frontend: &'static dyn Frontend,
     ) -> Result<Reproduction, UsageError> {
-        let is_named = rules.model.is_some();
+        let (is_named, given) = (rules.model.is_some(), flags.keys());
         // A short search must not shorten the check.
         let limits = flags
             .budget
@@ -119,6 +134,7 @@ impl Reproduction {
             && (system.promises.reads == Reads::Eventual
                 || suitable.contains(&judge::WRITE_VERIFY));
 
+        let wins = node_logs::wins(source.name(), &recording);
         let nodes = system.nodes(base.nodes);
         let named = |(name, at): (String, usize)| Some((name, nodes.get(at)?.clone()));
         let candidates = Candidates {
@@ -126,6 +142,7 @@ impl Reproduction {
             homes: size
                 .filter(|_| is_complete)
                 .map_or(nodes.len(), |it| nodes.len().min(it as usize)),
+            serving: system.client_nodes(&nodes),
             keys: system.keys(),
             options: prepared.nodes_options().clone(),
             scriptable: 0,
@@ -133,6 +150,16 @@ impl Reproduction {
             quiescence: if must_settle { QUIESCENCE } else { Duration::ZERO },
             faults: Vec::new(),
             outages: Vec::new(),
+            gaps: Vec::new(),
+            replies: Vec::new(),
+            leaders: Leaders::default(),
+            has_roles: true,
+            knows_leader: prepared.knows_leader(),
+            may_await_elections: false,
+            election_timeout: prepared.election_timeout().as_secs_f64(),
+            is_loss: wanted.iter().any(Anomaly::is_loss),
+            situations: Vec::new(),
+            suspected_groups: Vec::new(),
             guesses: Vec::new(),
             groups: Vec::new(),
             base,
@@ -144,13 +171,35 @@ impl Reproduction {
             Reproduction { wanted, untranslated, candidates, prepared, rules, interrupts };
         this.fit_operations();
         this.fit_faults(faults, size, requested.as_deref());
-        let candidates = &mut this.candidates;
-        if !candidates.guesses.is_empty() {
-            let has_faults = !candidates.faults.is_empty();
-            let hints = if has_faults { &[][..] } else { &candidates.recording.operations };
-            candidates.outages = faults::outages(hints, &unknown);
-        }
+        this.fit_suspects(&given);
+        this.candidates.infer_leaders(wins);
+        this.candidates.find_outages(unknown);
         Ok(this)
+    }
+
+    /// Selects the situations and faults that can cause the anomaly. `given` has the user's keys.
+    fn fit_suspects(&mut self, given: &[&str]) {
+        let (suspects, prepared) = (suspects::of(&self.wanted), &self.prepared);
+        let open = prepared.open_situations(given);
+        let situations = suspects.situations.iter().filter(|id| open.iter().any(|it| it == *id));
+        self.candidates.situations = situations.filter_map(|id| cases::named(id).ok()).collect();
+
+        let is_drawn = |group: &&str| {
+            prepared
+                .draws(|name| nemesis::by_name(name).is_some_and(|it| it.group_name() == *group))
+        };
+        if !given.contains(&"faults") {
+            let groups = suspects.fault_groups.iter().copied();
+            self.candidates.suspected_groups = groups.filter(is_drawn).collect();
+        }
+
+        // Generated operations meet more often on as few keys as the counterexample has.
+        let Candidates { base, recording, scriptable, .. } = &mut self.candidates;
+        let cited = recording.operations.iter().filter(|it| it.is_cited);
+        let count = BTreeSet::from_iter(cited.flat_map(keys)).len() as u32;
+        if *scriptable > 0 && count > 0 && !given.contains(&"keys") {
+            base.keys = base.keys.min(count);
+        }
     }
 
     fn fit_operations(&mut self) {
@@ -216,7 +265,10 @@ impl Reproduction {
         let is_admitted = |kind: &&str| {
             self.admit(&Fault { kind: (*kind).into(), ..Fault::default() }, requested).is_ok()
         };
-        self.candidates.guesses = GUESSES.into_iter().filter(is_admitted).collect();
+        let guesses = GUESSES.into_iter().filter(is_admitted).collect();
+        self.candidates.may_await_elections =
+            is_admitted(&DELAY) && self.prepared.reports_elections();
+        self.candidates.guesses = guesses;
     }
 
     /// The fault's group, or why the fault is not injected.
@@ -244,6 +296,46 @@ impl Reproduction {
             return Err(format!("outside the fault model; --faults all,{} injects it", kind.name));
         }
         prepared.unsupported_triggers().pop().map_or(Ok(kind.group_name()), Err)
+    }
+}
+
+impl Candidates {
+    fn infer_leaders(&mut self, wins: Vec<Win>) {
+        let served = self.recording.operations.iter().filter(|op| op.outcome == EventKind::Ok);
+        let mut replies = Vec::from_iter(served.map(|op| Reply {
+            at: op.end,
+            node: self.node_of(op).clone(),
+            is_write: !op.is_read(),
+        }));
+        replies.sort_by(|a, b| a.at.total_cmp(&b.at));
+
+        let terms = wins.into_iter().filter_map(|Win { at, node }| {
+            Some(Term { at, node: self.names.get(&node)?.clone(), is_elected: true })
+        });
+        self.leaders = Leaders::infer(terms.collect(), &replies);
+        let writes = replies.iter().filter(|it| it.is_write);
+        self.gaps = faults::gaps(&Vec::from_iter(writes.map(|it| it.at)));
+        self.replies = replies;
+    }
+
+    /// Finds the periods that need a guessed fault: those of `unknown` nemeses, and without any
+    /// translated fault, all timeouts, gaps and changes of leader.
+    fn find_outages(&mut self, mut unknown: Vec<Range<Seconds>>) {
+        if self.guesses.is_empty() {
+            return;
+        }
+        if !self.faults.is_empty() {
+            self.outages = faults::outages(&[], &unknown);
+            return;
+        }
+
+        let writes = Vec::from_iter(self.replies.iter().filter(|it| it.is_write).map(|it| it.at));
+        for term in &self.leaders.terms {
+            let last_write = writes[..writes.partition_point(|it| *it < term.at)].last();
+            unknown.extend(last_write.map(|at| at + (term.at - at) / 100.0..term.at));
+        }
+        unknown.extend(self.gaps.iter().cloned());
+        self.outages = faults::outages(&self.recording.operations, &unknown);
     }
 }
 

@@ -3,7 +3,7 @@
 //! `reproduce` translates this `Recording` into scenarios. A history can be long, so the number of
 //! operations and events that it keeps is bounded.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -12,6 +12,9 @@ use checker::value::Value;
 use results::history::{HistoryReader, HistorySource, edn_to_json, for_each_record};
 use results::scenario;
 use serde_json::Value as Json;
+
+use super::loss;
+use super::node_logs::time_of_day;
 
 /// The maximum number of operations kept, up to the end of the counterexample.
 const OPERATIONS_MAX: usize = 500_000;
@@ -86,6 +89,8 @@ pub struct Recording {
     /// The `:nodes` of `jepsen.log`, in the order in which Jepsen binds clients to them.
     pub logged_nodes: Vec<String>,
     pub is_timed: bool,
+    /// The time of the first invocation in `jepsen.log`, since midnight.
+    pub time_of_day: Option<Seconds>,
     /// Operations and nemesis events beyond the limits.
     pub omitted: usize,
     /// The time after which nothing can have caused the anomaly.
@@ -177,6 +182,8 @@ impl Recording {
         let log = String::from_utf8_lossy(&log);
         let nodes = test_option(&log, "nodes").and_then(|it| serde_json::from_value(it).ok());
         recording.logged_nodes = nodes.unwrap_or_default();
+        let first_call = log.lines().find(|line| line.contains(":invoke"));
+        recording.time_of_day = first_call.and_then(time_of_day).filter(|_| recording.is_timed);
         let concurrency = test_option(&log, "concurrency").and_then(|it| it.as_i64());
         assign_clients(&mut recording.operations, concurrency);
 
@@ -248,6 +255,13 @@ impl Recording {
             .chain(self.nemesis.iter().map(|it| it.at))
             .filter(|it| *it <= time)
             .reduce(f64::max);
+    }
+
+    /// Whether no value is written to a key twice, so that each read names its write.
+    pub fn has_unique_values(&self) -> bool {
+        let mut seen = HashSet::new();
+        let mut writes = self.operations.iter().filter(|op| !op.is_read());
+        writes.all(|op| seen.insert((&op.invocation.key, loss::written(op))))
     }
 
     pub fn has_keys(&self) -> bool {

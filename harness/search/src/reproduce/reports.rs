@@ -153,10 +153,18 @@ impl Cluster {
 /// The map of `[:isolated grudge]` or `"Cut off grudge"`.
 pub fn grudge(value: &Json) -> Option<Grudge> {
     let map = match value.as_str() {
-        Some(text) => edn_to_json(text.strip_prefix("Cut off ")?)?,
+        Some(text) => edn_to_json(&with_braces(text.strip_prefix("Cut off ")?))?,
         None => value.get(1).filter(|_| value[0] == "isolated")?.clone(),
     };
     serde_json::from_value(map).ok()
+}
+
+/// Some histories of Knossos have brackets in place of all braces.
+fn with_braces(grudge: &str) -> String {
+    match grudge.starts_with('[') {
+        true => grudge.replace('[', "{").replace(']', "}"),
+        false => grudge.to_owned(),
+    }
 }
 
 /// The strings of a list.

@@ -1,12 +1,17 @@
 //! Runs candidate scenarios until one shows the history's anomaly or the budget ends.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use cluster::host::scratch::Scratch;
 use judge::HistoryRules;
+use judge::causes::findings;
+use judge::signature::Signature;
+use results::fault_log::read_fault_log;
 use results::history::HistorySource;
-use results::{Overall, RunDir, RunVerdict, Settings};
+use results::{CheckVerdict, Overall, RunDir, RunVerdict, Settings, vacuity};
 use tokio::runtime::Handle;
 
 use super::candidates::Tactic;
@@ -14,8 +19,9 @@ use super::{Anomaly, Reproduction, subject};
 use crate::executor::{Strategy, execute, processors};
 use crate::frontend::{Frontend, usage};
 use crate::interrupts::Interrupts;
-use crate::launcher::Unwatched;
+use crate::launcher::{Launcher, Unwatched};
 use crate::run::{Finished, Prepared, RunResult, UsageError};
+use crate::situations::cases::{self, Case};
 
 /// The search is abandoned after this many consecutive attempts without a verdict.
 const FAILURES_MAX: u32 = 8;
@@ -34,6 +40,7 @@ pub struct Hit {
     pub run: RunDir,
     pub verdict: Box<RunVerdict>,
     pub tactic: Tactic,
+    pub situation: Option<&'static str>,
     pub found: Vec<Anomaly>,
     pub is_same_kind: bool,
 }
@@ -44,18 +51,47 @@ pub struct Outcome {
     pub runs: u32,
     /// Runs whose verdict is `unknown`.
     pub inconclusive: u32,
+    /// Why the last of those is undecided.
+    pub last_doubt: Option<String>,
+    /// The faults that took effect in the runs without a violation, by group.
+    pub faults: BTreeMap<String, u64>,
     /// The operations of the runs without a violation: those that succeeded, and all.
     pub operations: [u64; 2],
     /// Attempts without a verdict.
     pub failed: u32,
     pub last_failure: Option<String>,
     pub has_harness_failure: bool,
+    /// The situations that were tried, and whether a run's records confirm them.
+    pub situations: BTreeMap<&'static str, bool>,
     pub hit: Option<Hit>,
+}
+
+impl Outcome {
+    /// Adds a run without a violation.
+    fn count(&mut self, run: &RunDir, verdict: &RunVerdict) {
+        self.runs += 1;
+        for (sum, name) in self.operations.iter_mut().zip(["ok", "operations"]) {
+            *sum += verdict.stats.get(name).and_then(|it| it.as_u64()).unwrap_or(0);
+        }
+
+        let events = read_fault_log(&run.faults()).map(|it| it.records).unwrap_or_default();
+        for count in vacuity::count_faults(&events).iter().filter(|it| it.effective > 0) {
+            *self.faults.entry(vacuity::kind_of(&count.fault).into()).or_default() +=
+                count.effective;
+        }
+
+        if verdict.verdict != Overall::Valid {
+            self.inconclusive += 1;
+            let undecided = verdict.checks.iter().find(|it| it.verdict == CheckVerdict::Unknown);
+            self.last_doubt = undecided.map(|it| format!("{}: {}", it.name, it.reason));
+        }
+    }
 }
 
 struct TacticTime {
     tactic: Tactic,
     spent: Duration,
+    scenarios: usize,
 }
 
 struct Attempt {
@@ -65,6 +101,8 @@ struct Attempt {
 
 struct AttemptResult {
     tactic: Tactic,
+    situation: Option<&'static Case>,
+    seed: u64,
     finished: Result<Finished, UsageError>,
 }
 
@@ -102,17 +140,23 @@ impl Strategy for Search<'_> {
 
     fn next(&mut self) -> Option<Self::Job> {
         let seed = self.seeds.next().filter(|_| !self.should_stop())?;
-        let TacticTime { tactic, spent } = self.spent.iter_mut().min_by_key(|it| it.spent)?;
-        let scenario = self.reproduction.candidates.scenario(*tactic, seed, spent.is_zero());
-        *spent += scenario.time_limit.0;
-        Some(Attempt { tactic: *tactic, scenario })
+        let next = self.spent.iter_mut().min_by_key(|it| it.spent)?;
+        let scenario = self.reproduction.candidates.scenario(next.tactic, seed, next.scenarios);
+        next.spent += scenario.time_limit.0;
+        next.scenarios += 1;
+        Some(Attempt { tactic: next.tactic, scenario })
     }
 
-    fn observe(&mut self, AttemptResult { tactic, finished }: Self::Output) {
+    fn observe(&mut self, AttemptResult { tactic, situation, seed, finished }: Self::Output) {
         let Finished { run_dir: run, result, .. } = match finished {
             Ok(finished) => finished,
             Err(UsageError(why)) => return self.fail(why),
         };
+        if let Some(case) = situation {
+            let is_reached = self.outcome.situations.entry(case.id).or_default();
+            *is_reached = *is_reached || self.reproduction.prepared.has_reached(case, &run, seed);
+        }
+
         match result {
             _ if self.is_done => {}
             RunResult::Judged(verdict) if verdict.verdict == Overall::Violation => {
@@ -122,18 +166,16 @@ impl Strategy for Search<'_> {
                 let is_same_kind = self.reproduction.is_among(&found);
                 self.is_done = is_same_kind;
                 if is_same_kind || self.outcome.hit.is_none() {
-                    self.outcome.hit = Some(Hit { run, verdict, tactic, found, is_same_kind });
+                    let situation = situation.map(|it| it.id);
+                    self.outcome.hit =
+                        Some(Hit { run, verdict, tactic, situation, found, is_same_kind });
                     return;
                 }
             }
             // The run was interrupted.
             _ if self.should_stop() => {}
             RunResult::Judged(verdict) if verdict.harness_failures.is_empty() => {
-                self.outcome.runs += 1;
-                for (sum, name) in self.outcome.operations.iter_mut().zip(["ok", "operations"]) {
-                    *sum += verdict.stats.get(name).and_then(|it| it.as_u64()).unwrap_or(0);
-                }
-                self.outcome.inconclusive += u32::from(verdict.verdict != Overall::Valid);
+                self.outcome.count(&run, &verdict);
                 self.failures_in_a_row = 0;
             }
             RunResult::Judged(verdict) => {
@@ -180,7 +222,9 @@ impl Reproduction {
         let tactics = self.candidates.tactics().into_iter();
         let mut search = Search {
             reproduction: self,
-            spent: tactics.map(|tactic| TacticTime { tactic, spent: Duration::ZERO }).collect(),
+            spent: tactics
+                .map(|tactic| TacticTime { tactic, spent: Duration::ZERO, scenarios: 0 })
+                .collect(),
             seeds: (first_seed..=u64::MAX).take(runs.unwrap_or(u32::MAX) as usize),
             failures_in_a_row: 0,
             is_done: false,
@@ -199,7 +243,13 @@ impl Reproduction {
             let run = |it: Prepared| {
                 runtime.block_on(it.run(seed, &scratch, interrupts.receiver(seed), &mut Unwatched))
             };
-            AttemptResult { tactic, finished: self.prepare(scenario).and_then(run) }
+            let situation = scenario.situation.as_ref().and_then(|id| cases::named(id).ok());
+            AttemptResult {
+                tactic,
+                situation,
+                seed,
+                finished: self.prepare(scenario).and_then(run),
+            }
         });
 
         let mut outcome = search.outcome;
@@ -227,6 +277,31 @@ impl Reproduction {
             return Err(usage(format!("the scenario is outside the fault model (`{promise}`)")));
         }
         Ok(prepared)
+    }
+
+    /// The signature of the finding that has the history's anomaly, which shrinking must preserve.
+    pub fn signature(&self, hit: &Hit) -> Option<Signature> {
+        let same = hit.found.iter().find(|it| self.is_among(std::slice::from_ref(it)))?;
+        let mut of_check = findings(&hit.verdict);
+        of_check.retain(|it| it.check.name == same.check);
+
+        let is_wanted = |signature: &Signature| {
+            self.wanted.iter().any(|it| it.names.contains(signature.cause()))
+        };
+        let named = of_check.iter().find(|it| is_wanted(&it.signature));
+        named.or(of_check.first()).map(|it| it.signature.clone())
+    }
+
+    /// The anomalies of a scenario's run, if it has some but not the history's. A signature does not
+    /// tell a stale read of a log from a lost write, so shrinking may turn one into the other.
+    pub fn others_in(&self, scenario: Settings, runtime: &Handle) -> Option<Vec<Anomaly>> {
+        let scratch = Scratch::new("reproduce").ok()?;
+        let prepared = self.prepare(scenario.clone()).ok()?;
+        let finished = Launcher::new(&prepared, scratch.path(), runtime).run(&scenario)?;
+
+        let RunResult::Judged(verdict) = &finished.result else { return None };
+        let found = self.anomalies(&finished.run_dir, verdict);
+        (!found.is_empty() && !self.is_among(&found)).then_some(found)
     }
 
     fn is_among(&self, found: &[Anomaly]) -> bool {

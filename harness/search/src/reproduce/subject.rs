@@ -74,6 +74,7 @@ fn refined(verdict: &RunVerdict, recording: &mut Recording, healed: Option<f64>)
     let mut all = Anomaly::all(verdict);
     let Some(anomaly) = all.iter_mut().find(|it| it.is_ambiguous()) else { return all };
 
+    let mut names = loss::surplus(recording);
     if let Some([write, read]) = loss::lost_write(recording, healed) {
         let (lines, end) = ([write, read].map(|it| it.invocation.line), read.start);
         recording
@@ -81,9 +82,15 @@ fn refined(verdict: &RunVerdict, recording: &mut Recording, healed: Option<f64>)
             .iter_mut()
             .for_each(|it| it.is_cited = lines.contains(&it.invocation.line));
         recording.end_at(end);
-        anomaly.rename(LOST_WRITE);
+        names.insert(LOST_WRITE);
     } else if loss::has_stale_read(recording) {
-        anomaly.rename(STALE_READ);
+        names.insert(STALE_READ);
+    }
+
+    if names.is_empty() {
+        anomaly.excludes_named = anomaly.names.is_empty() && recording.has_unique_values();
+    } else {
+        anomaly.rename(&names);
     }
     all
 }

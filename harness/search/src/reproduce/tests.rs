@@ -6,9 +6,11 @@ use serde_json::json;
 use workloads::Keys;
 use workloads::random::Stream;
 
-use super::candidates::{Candidates, GUESSES, Tactic};
-use super::faults::{number_nodes, outages, translate};
+use super::candidates::{Candidates, Tactic};
+use super::faults::{Fault, number_nodes, translate};
+use super::leaders::Source;
 use super::recording::Recording;
+use super::schedule::GUESSES;
 
 fn read(text: &str, cited: &[u64]) -> Recording {
     let file = tempfile::NamedTempFile::new().unwrap();
@@ -47,6 +49,7 @@ fn a_grudge_blocks_inbound_links() {
     ];
     assert_eq!(faults(&old), expected);
     assert_eq!(faults(&new), expected);
+    assert_eq!(faults(&[("start", "nil", r#""Cut off [:a #[:b]]""#), old[1]]), expected);
 }
 
 #[test]
@@ -158,6 +161,121 @@ fn nodes_are_numbered_from_any_names() {
     }
 }
 
+/// The candidates for a cluster of three with an election timeout of one second.
+fn candidates(recording: Recording) -> Candidates {
+    let nodes = ["n1", "n2", "n3"];
+    let mut candidates = Candidates {
+        base: Settings::of_mode(results::scenario::Mode::Lockstep),
+        scriptable: recording.operations.len(),
+        may_verify: false,
+        quiescence: Default::default(),
+        faults: translate(&recording).faults,
+        outages: Vec::new(),
+        gaps: Vec::new(),
+        replies: Vec::new(),
+        leaders: Default::default(),
+        has_roles: true,
+        knows_leader: true,
+        may_await_elections: true,
+        election_timeout: 1.0,
+        is_loss: false,
+        situations: Vec::new(),
+        suspected_groups: Vec::new(),
+        guesses: GUESSES.into(),
+        groups: Vec::new(),
+        nodes: nodes.map(Into::into).into(),
+        names: nodes.map(|it| (it.to_owned(), it.into())).into(),
+        serving: nodes.map(Into::into).into(),
+        homes: 3,
+        keys: Keys::Text,
+        options: Default::default(),
+        recording,
+    };
+    candidates.infer_leaders(Vec::new());
+    candidates.find_outages(Vec::new());
+    candidates
+}
+
+/// A history in which n3 is paused from 100 s to 160 s, and then answers a read of 150 s with the
+/// value that n2 has overwritten. `writer` gives the client of the earlier writes.
+fn paused_leader(nemesis: &str, writer: fn(u64) -> u64) -> Candidates {
+    let mut events = Vec::new();
+    for second in 80..100 {
+        let write = format!(":process {} :f :write :value {second} :type", writer(second));
+        events.extend([(second, write.clone() + " :invoke"), (second, write + " :ok")]);
+    }
+    let pause = |f| format!(r#":process :nemesis :type :info :f :{f} :value {{"n3" ""}}"#);
+    events.extend([
+        (100, pause(nemesis)),
+        (130, ":process 1 :f :write :value 7 :type :invoke".into()),
+        (130, ":process 1 :f :write :value 7 :type :ok".into()),
+        (150, ":process 2 :f :read :type :invoke".into()),
+        (160, pause("resume")),
+        (160, ":process 2 :f :read :value 99 :type :ok".into()),
+        (170, ":process 0 :f :read :type :invoke".into()),
+    ]);
+
+    let lines = events.iter().map(|(second, it)| format!("{{:time {second}000000000 {it}}}\n"));
+    candidates(read(&lines.collect::<String>(), &[40, 43, 46]))
+}
+
+#[test]
+fn faults_and_operations_name_the_same_leaders_and_keep_their_order() {
+    let (by_one, by_all) = ((|_| 2) as fn(u64) -> u64, (|second| second % 3) as fn(u64) -> u64);
+    for (writer, source) in [(by_one, Source::Writes), (by_all, Source::Guess)] {
+        let candidates = paused_leader("pause", writer);
+        assert_eq!(candidates.leaders.source, source);
+
+        let scenario = candidates.scenario(Tactic::Counterexample, 1, 0);
+        scenario.check().unwrap();
+        let [pause, election] = &scenario.fault[..] else { panic!("{:?}", scenario.fault) };
+        let [.., write, read] = &scenario.op[..] else { panic!("{:?}", scenario.op) };
+        assert_eq!(scenario.keep_roles, Some(true));
+        assert_eq!(pause.roles.leader, Some("n3".into()));
+        assert_eq!([&write.node, &write.leader, &read.leader], [&Some("n2".into()); 3]);
+        assert_eq!(read.node, Some("n3".into()));
+
+        let [elected, resumed] = [election, pause].map(|it| it.at.0 + it.lasts.unwrap().0);
+        assert!(pause.at.0 < elected && write.at.0 < read.at.0 && read.at.0 < resumed);
+        assert!(elected.abs_diff(write.at.0).as_millis() == 0);
+        assert!(
+            resumed < read.at.0 + scenario.op_timeout.0 && scenario.time_limit.0.as_secs() < 15
+        );
+    }
+}
+
+#[test]
+fn a_second_fault_on_a_deposed_leader_does_not_hit_its_successor() {
+    let mut candidates = paused_leader("pause", |_| 2);
+    let kill = Fault { kind: "kill-one".into(), start: 30.0, ..candidates.faults[0].clone() };
+    candidates.faults.push(kill);
+
+    let faults = candidates.scenario(Tactic::Counterexample, 1, 0).fault;
+    let leader = |kind| faults.iter().find(|it| it.kind == kind).unwrap().roles.leader.clone();
+    assert_eq!([leader("pause-one"), leader("kill-one")], [Some("n3".into()), None]);
+}
+
+#[test]
+fn operations_name_only_nodes_that_serve_clients() {
+    let mut candidates = paused_leader("pause", |_| 2);
+    candidates.serving = vec!["n2".into()];
+    let script = candidates.scenario(Tactic::Counterexample, 1, 0).op;
+    assert!(script.iter().flat_map(|it| &it.node).eq([&"n2".into()]), "{script:?}");
+}
+
+#[test]
+fn a_nemesis_that_aims_at_the_leader_names_it_unless_nodes_keep_their_names() {
+    let mut candidates = paused_leader("pause-primary", |second| second % 3);
+    assert_eq!(candidates.faults[0].leader.as_deref(), Some("n3"));
+
+    candidates.has_roles = false;
+    for seed in 0..20 {
+        let scenario = candidates.scenario(Tactic::Counterexample, seed, 1);
+        assert!(scenario.keep_roles.is_none() && scenario.op.iter().all(|it| it.leader.is_none()));
+        assert!(scenario.fault.iter().all(|it| it.roles.is_empty()));
+    }
+}
+
 #[test]
 fn scenarios_are_valid_bounded_and_write_no_value_twice() {
     for seed in 0..20 {
@@ -173,25 +291,10 @@ fn scenarios_are_valid_bounded_and_write_no_value_twice() {
         }
         let recording = read(&text, &[draw.range(2..600), draw.range(2..600)]);
         assert!((0..).zip(&recording.operations).all(|(turn, op)| op.client == turn % 3));
-        let candidates = Candidates {
-            base: Settings::of_mode(results::scenario::Mode::Lockstep),
-            scriptable: 300,
-            may_verify: false,
-            quiescence: Default::default(),
-            faults: translate(&recording).faults,
-            outages: outages(&recording.operations, &[]),
-            guesses: GUESSES.into(),
-            groups: Vec::new(),
-            nodes: vec!["n1".into(), "n2".into(), "n3".into()],
-            names: Default::default(),
-            homes: 3,
-            keys: Keys::Text,
-            options: Default::default(),
-            recording,
-        };
+        let candidates = candidates(recording);
         assert_eq!(candidates.faults.len(), 1);
         for tactic in [Tactic::Counterexample, Tactic::History] {
-            let scenario = candidates.scenario(tactic, seed, false);
+            let scenario = candidates.scenario(tactic, seed, 1);
             scenario.check().unwrap();
             assert!(!scenario.op.is_empty());
             assert!(scenario.time_limit.0 <= candidates.base.time_limit.0 * 4);
@@ -229,6 +332,14 @@ fn anomaly(operations: &str) -> super::Anomaly {
         .unwrap()
         .anomalies
         .remove(0)
+}
+
+#[test]
+fn a_duplicate_is_not_a_stale_read() {
+    let duplicate = anomaly("3 append 1; 4 append 2; 9 read [1 2 1]");
+    let stale = anomaly("3 append 1; 4 read []; 9 read [1]");
+    assert_eq!(duplicate.to_string(), "linearizable (duplicate)");
+    assert!(!duplicate.is_same_kind(&stale) && !stale.is_same_kind(&duplicate));
 }
 
 #[test]

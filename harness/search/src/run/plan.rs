@@ -69,6 +69,7 @@ impl Prepared {
         let heuristics =
             if loses_power { heuristics } else { heuristics.without(Heuristic::SlowSyncs) };
         let test_hosts = (!self.quirks.spared_test_hosts).then(|| system.test_hosts(nodes));
+        let keeps_roles = scenario.keep_roles == Some(true);
         let hooked_upgrade = system.upgrade.clone().filter(|_| self.client_offers("upgrade"));
 
         FaultPlan {
@@ -110,8 +111,10 @@ impl Prepared {
                     .collect()
             }),
             records_leaders: !can.virtual_time,
+            keeps_roles,
             has_backoff: can.tcp_backoff,
-            follows_elections: !self.quirks.no_elections && self.only_traces_name_leaders(),
+            follows_elections: !self.quirks.no_elections && self.only_traces_name_leaders()
+                || keeps_roles && self.reports_elections(),
         }
     }
 

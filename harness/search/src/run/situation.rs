@@ -10,7 +10,7 @@ use cluster::system::options::{Draws, Values};
 use cluster::system::{Backend, model};
 use protocol::NodeId;
 use protocol::describe::NodeOption;
-use results::Settings;
+use results::{RunDir, Settings};
 use serde_json::json;
 use workloads::Keys;
 use workloads::random::Stream;
@@ -19,7 +19,8 @@ use super::profile::{fixes_size, forget_markers, is_scripted};
 use super::{Prepared, UsageError, faults, pace};
 use crate::situations::cases::{self, CASES, Case, Need, Steering};
 use crate::situations::load::Load;
-use crate::situations::script::{Script, Terms};
+use crate::situations::record::Record;
+use crate::situations::script::{self, Script, Terms};
 
 const SNAPSHOT_ENTRIES: &str = "snapshot_entries";
 /// Options that delay compaction.
@@ -106,13 +107,23 @@ impl Prepared {
         self.scenario.trace && (self.offers("trace") && is_listed || system.observer.has_event(ev))
     }
 
+    /// Whether the harness learns which node leads, and need not presume it.
+    pub(crate) fn knows_leader(&self) -> bool {
+        self.offers("status") || self.client_offers("status") || self.only_traces_name_leaders()
+    }
+
+    /// Whether a trigger can wait for an election.
+    pub(crate) fn reports_elections(&self) -> bool {
+        self.declares_event("leader")
+    }
+
     fn has_snapshots(&self) -> bool {
         self.built.options.iter().any(|(name, _)| name == SNAPSHOT_ENTRIES)
     }
 
     fn takes_scripted_writes(&self) -> bool {
         let system = &self.built.system;
-        self.scenario.workload == "register"
+        ["register", "read-write"].contains(&&*self.scenario.workload)
             && system.client.is_none()
             && system.keys() == Keys::Text
     }
@@ -157,14 +168,11 @@ impl Prepared {
             && !self.promises_quiet_times()
             && scenario.min_ok_fraction.is_none();
 
-        let knows_leader = self.offers("status")
-            || self.client_offers("status")
-            || self.only_traces_name_leaders();
         let has_followers = self.members(scenario.nodes).len() > 2
             && system.family().failures != Failures::Byzantine;
 
         let is_wanted = self.heuristics.has(Heuristic::Situations);
-        if !(is_wanted && has_open_schedule && knows_leader && has_followers) {
+        if !(is_wanted && has_open_schedule && self.knows_leader() && has_followers) {
             return Vec::new();
         }
         let open = CASES.iter().filter(|case| self.may_change(case, given) && self.tolerates(case));
@@ -266,6 +274,17 @@ impl Prepared {
             Some(need) => Err(UsageError(format!("situation {id} needs {need}"))),
             None => Ok(Some(case)),
         }
+    }
+
+    /// Whether the records of a seed's run show that its variation reached a case.
+    pub(crate) fn has_reached(&self, case: &Case, run: &RunDir, seed: u64) -> bool {
+        let mut nodes = self.members(case.nodes().unwrap_or(self.scenario.nodes));
+        if case.is_staged() {
+            script::draw_parts(&mut nodes, seed);
+        }
+
+        let record = Record::read(run, &nodes, None, &self.built.system.promises);
+        record.is_ok_and(|record| (case.reached)(&record).is_ok())
     }
 
     /// The variation of a case that this seed draws.

@@ -7,6 +7,7 @@ mod conclude;
 mod display;
 mod settle;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Mutex, OnceLock};
@@ -24,11 +25,13 @@ use search::launcher::Launcher;
 use search::replay::{extracted, filled_in, locate, restore_host};
 use search::shrink::job::{Job, RecordedRun, Stopwatch, target};
 use search::shrink::minimize;
-use search::shrink::outcome::Unsaved;
+use search::shrink::outcome::{Shrunk, Unsaved};
 
 use super::scenario_flags::OverrideFlags;
 use super::terminal::{Terminal, listen};
 use super::{Format, help, output, runtime};
+
+const SEEDS: &str = "1..2001";
 
 /// Flags of `shrink`.
 #[derive(Args)]
@@ -44,7 +47,7 @@ pub struct Arguments {
     #[arg(long, value_name = "OLD", conflicts_with_all = ["trust_embedded", "mark"])]
     base: Option<String>,
     /// Seeds to search if there is no failing lockstep run yet.
-    #[arg(long, default_value = "1..2001")]
+    #[arg(long, default_value = SEEDS)]
     seed: Seeds,
     /// Time budget, including reproduction [default: 1m; 10m for unmodified binaries and real-time
     /// runs].
@@ -77,6 +80,45 @@ pub struct Arguments {
 
 /// Returns 0 if a failing scenario was written, and 3 if the failure was not reproduced.
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
+    shrink(arguments, |shrunk, met| conclude::conclude(shrunk, met, arguments.format))
+}
+
+/// Shrinks a run that another command has found, and returns the scenario and its path. It prints
+/// the result only as text.
+pub fn found_run(
+    run: &Path,
+    check: Option<Signature>,
+    (budget, jobs): (Span, Option<u32>),
+    format: Format,
+) -> anyhow::Result<Option<(Settings, PathBuf)>> {
+    let arguments = Arguments {
+        target: run.to_owned(),
+        check,
+        base: None,
+        seed: SEEDS.parse()?,
+        budget: Some(budget),
+        within: None,
+        jobs,
+        out: None,
+        mark: None,
+        system: None,
+        overrides: OverrideFlags::default(),
+        format,
+    };
+
+    let mut result = None;
+    shrink(&arguments, |shrunk, met| {
+        result = Some((shrunk.scenario.clone(), shrunk.path.clone()));
+        if format == Format::Text { conclude::conclude(shrunk, met, format) } else { 0 }
+    })?;
+    Ok(result)
+}
+
+/// `conclude` gets the result and the signatures of all runs, and returns the exit code.
+fn shrink(
+    arguments: &Arguments,
+    conclude: impl FnOnce(&Shrunk, &BTreeSet<Signature>) -> u8,
+) -> anyhow::Result<u8> {
     // Resolve symlinks now, because `latest` may soon link to another run.
     let path = arguments.target.canonicalize().unwrap_or_else(|_| arguments.target.clone());
     let out = arguments.out.clone().unwrap_or_else(|| default_out(&path));
@@ -181,7 +223,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
             .ok();
         anyhow::bail!("{problem}");
     }
-    Ok(conclude::conclude(&found?, &signatures.into_inner().unwrap_or_default(), arguments.format))
+    Ok(conclude(&found?, &signatures.into_inner().unwrap_or_default()))
 }
 
 /// Copies the file at `out`, which the first intermediate result would replace.
