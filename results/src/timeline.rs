@@ -9,6 +9,7 @@
 mod family;
 mod faults;
 mod kills;
+mod links;
 pub mod merged;
 mod own;
 mod subject;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use protocol::NodeId;
 
+use super::links::Graph;
 use super::{Step, listed};
 use crate::fault_group::Group;
 use crate::fault_log::{
@@ -13,7 +14,7 @@ use crate::fault_log::{
 use crate::power_loss::PowerLoss;
 use crate::{FaultEvent, FaultOp, Span};
 
-/// Longer lists of links are replaced by a count.
+/// Longer lists of links are summarised.
 const LINKS_SHOWN: usize = 8;
 const LOST_WRITES_SHOWN: usize = 3;
 /// Faults are extended in steps of this length. A smaller delay is that of a timer.
@@ -208,30 +209,28 @@ fn injected_on_links(event: &FaultEvent, params: &LinkParams) -> String {
                 Vec::from_iter(rounds.iter().map(groups)).join(&then)
             )
         }
-        (Some(LinkShape::Flap { down, up, sides }), Some(effect)) => {
-            let outage = link_effect(params, effect, sides.as_deref().unwrap_or_default());
-            format!("{outage}, repeatedly: {down} down, {up} up")
+        (Some(LinkShape::Flap { down, up, .. }), Some(effect)) => {
+            format!("{}, repeatedly: {down} down, {up} up", link_effect(params, effect))
         }
-        (Some(LinkShape::Sides { sides }), Some(effect)) => link_effect(params, effect, sides),
-        (_, Some(effect)) => link_effect(params, effect, &[]),
+        (_, Some(effect)) => link_effect(params, effect),
         (_, None) => format!("fault {}", event.fault),
     }
 }
 
-fn link_effect(params: &LinkParams, effect: &LinkEffect, sides: &[Vec<NodeId>]) -> String {
+fn link_effect(params: &LinkParams, effect: &LinkEffect) -> String {
     use LinkEffect::*;
     let all = params.links.as_deref().unwrap_or_default();
+    let graph = Graph::of(all);
     let links = match all.len() > LINKS_SHOWN {
-        true => format!("{} links", all.len()),
+        true => graph.summary(),
         false => listed(all.iter().map(String::as_str)),
     };
 
     match effect {
-        Block | Cut => match sides {
-            [one, other] if all.len() == 2 * one.len() * other.len() => {
-                format!("{} and {} cannot reach each other", names(one), names(other))
-            }
-            _ => format!("all traffic is blocked on {links}"),
+        Block | Cut => match graph.sides().as_deref() {
+            Some([one, other]) => format!("{one} and {other} cannot reach each other"),
+            Some(sides) => format!("the sides {} cannot reach each other", sides.join(" | ")),
+            None => format!("all traffic is blocked on {links}"),
         },
         Withhold { types } if types.is_empty() => {
             format!("all traffic is held until GST on {links}")
