@@ -3,11 +3,12 @@
 //! These are the run's input files, such as its system file, and the files that a Compose project
 //! mounts. The passwords and tokens that `scan.rs` finds in them are masked in reports.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 
 use results::{RunDir, Settings};
 
+use super::rules::is_secret_name;
 use super::scan::Syntax;
 use crate::manifest::{Bundle, Input, Inputs, suggests_secret};
 use crate::system::image::children;
@@ -51,6 +52,22 @@ pub fn of(scenario: &Settings, inputs: Option<&Inputs>, run: Option<&RunDir>) ->
         }
     }
     files
+}
+
+/// The files and variables that may have held a secret of a run, and that this host lacks.
+pub fn missing(inputs: &Inputs, defined: &BTreeMap<String, String>) -> Vec<String> {
+    let mut all = Vec::new();
+    for bundle in &inputs.bundles {
+        let omitted = bundle.files.iter().filter(|it| it.omitted.as_deref() == Some(Input::SECRET));
+        let absent = omitted.filter(|it| !Path::new(&bundle.root).join(&it.path).exists());
+        all.extend(absent.map(|it| format!("the file {:?}", it.path)));
+    }
+
+    let set = inputs.programs.iter().filter(|(_, digest)| digest.is_some());
+    let names = set.filter_map(|(it, _)| it.strip_prefix("variable "));
+    let unset = names.filter(|it| is_secret_name(it) && !defined.contains_key(*it));
+    all.extend(unset.map(|it| format!("the variable {it}")));
+    all
 }
 
 /// A Compose file as a system file, with the values that its services get.

@@ -13,7 +13,7 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use std::sync::LazyLock;
+use std::sync::{LazyLock, Mutex};
 
 use results::{RunDir, Settings};
 
@@ -69,8 +69,13 @@ impl Secrets {
     fn of(scenario: &Settings, inputs: Option<&Inputs>, run: Option<&RunDir>) -> Secrets {
         let files = files::of(scenario, inputs, run);
 
+        let variables = variables(inputs, &files);
+        if let Some(inputs) = inputs.filter(|_| run.is_some()) {
+            files::missing(inputs, &variables).into_iter().for_each(warn_of_missing);
+        }
+
         let mut scanner = Scanner::default();
-        for (name, value) in variables(inputs, &files) {
+        for (name, value) in variables {
             scanner.opaque(&name, &value);
             scanner.define(name, value);
         }
@@ -115,6 +120,16 @@ impl Secrets {
 
     pub fn mask(&self) -> Mask {
         Mask::new(self.0.iter().chain(&*INHERITED))
+    }
+}
+
+/// Warns once for each source.
+fn warn_of_missing(source: String) {
+    static WARNED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+    if WARNED.lock().is_ok_and(|mut it| it.insert(source.clone())) {
+        anstream::eprintln!(
+            "note: {source} of the run is missing here, so a secret from it may be shown unmasked"
+        );
     }
 }
 

@@ -18,8 +18,6 @@ const PIN_ENDINGS: [&str; 9] =
 
 /// Values that switch a feature.
 const SWITCHES: &str = "true false yes no on off none null nil trust md5 scram-sha-256 simple";
-/// Passwords of examples. As words, they also occur in paths and logs.
-const COMMON: &str = "password secret example postgres mongodb rabbitmq default whitewater";
 /// Shorter words and numbers are no generated tokens.
 const TOKEN_BYTES_MIN: usize = 12;
 
@@ -68,9 +66,18 @@ pub fn is_setting(name: &str, value: &str) -> bool {
 /// Whether a value is likely to occur elsewhere too. `system` is the name or path of the system.
 pub fn needs_name(name: &str, value: &str, system: &str) -> bool {
     let is_in = |text: &str| text.to_lowercase().contains(&value.to_lowercase());
-    let is_common = is_listed(COMMON, value) || is_in(name) || is_in(system);
+    let is_common = is_in(name) || is_in(system) || is_own_word(value);
     let is_ordinary = is_ambiguous(name) || value.parse::<f64>().is_ok();
     value.len() < BYTES_MIN || is_common || is_ordinary && value.len() < TOKEN_BYTES_MIN
+}
+
+/// Whether whitewater itself uses a word, such as `client` or `postgres`. Masking it everywhere
+/// would damage its own text, and give the word away. All that text is in its executable.
+fn is_own_word(value: &str) -> bool {
+    let is_word = value.len() < TOKEN_BYTES_MIN && value.bytes().all(|it| it.is_ascii_alphabetic());
+    let has_word =
+        |text: Vec<u8>| memchr::memmem::find(&text, value.to_lowercase().as_bytes()).is_some();
+    is_word && std::fs::read("/proc/self/exe").is_ok_and(has_word)
 }
 
 /// Whether a value looks generated, unlike a name, a list, an address or an image.

@@ -117,23 +117,39 @@ services:
   a: {env_file: [{path: vars.txt}], environment: [A_PASS=two words]}
   b:
     environment:
-      B_PASS: &shared anchored
+      B_PASS: &shared anchored1
       C_PASS: >-
         dollar$$sign
 ";
     let variables = "D_PASS=more words\nLICENCE=aB3/dE6+gH9jK==\nPROJECT=linearizable";
     let mut scanner = Scanner::default();
-    for (path, text) in [("compose.yml", compose), ("vars.txt", variables), ("db.txt", "mounted\n")]
+    for (path, text) in
+        [("compose.yml", compose), ("vars.txt", variables), ("db.txt", "mounted1\n")]
     {
         scanner.file(path, text, Syntax::Settings);
     }
 
     let log =
-        "two words, anchored, dollar$sign, more words, aB3/dE6+gH9jK==, mounted, linearizable";
+        "two words, anchored1, dollar$sign, more words, aB3/dE6+gH9jK==, mounted1, linearizable";
     assert_eq!(
         Secrets(scanner.finish("")).mask().text(log),
         "OMITTED, ".repeat(6) + "linearizable"
     );
+}
+
+#[test]
+fn the_sources_that_this_host_lacks_are_named() {
+    let file =
+        |path, omitted| serde_json::json!({"path": path, "executable": false, "omitted": omitted});
+    let files = [file(".env", "may hold a secret"), file("server", "over the size limit")];
+    let inputs = serde_json::json!({
+        "bundles": [{"name": "compose.yml", "root": "/absent", "files": files}],
+        "programs": {"variable DB_PASS": "1", "variable API_TOKEN": "2", "variable PORT": "3"},
+    });
+
+    let defined = [("API_TOKEN".to_owned(), "known".to_owned())].into();
+    let missing = files::missing(&serde_json::from_value(inputs).unwrap(), &defined);
+    assert_eq!(missing, [r#"the file ".env""#, "the variable DB_PASS"]);
 }
 
 proptest! {
@@ -163,19 +179,27 @@ proptest! {
 
 #[test]
 fn our_own_words_and_paths_are_not_masked() {
-    let json = r#"{"verdict": "violation", "reason": "bad violation", "seed": 123456789012}"#;
+    let scenario = "client = 0 # DB_PASSWORD=client";
+    assert_eq!(mask_of("DB_PASSWORD", "client").text(scenario), "client = 0 # DB_PASSWORD=OMITTED");
+    let foreign = "hsifdrows".chars().rev().collect::<String>();
+    assert_eq!(mask_of("DB_PASSWORD", &foreign).text(&format!("a {foreign}")), "a OMITTED");
+
+    let json = r#"{"verdict": "inconclusive", "reason": "bad inconclusive", "seed": 123456789012}"#;
     assert_eq!(
-        mask_of("PASSWORD", "violation").json(json),
-        json.replace("bad violation", "bad OMITTED")
+        mask_of("PASSWORD", "inconclusive").json(json),
+        json.replace("bad inconclusive", "bad OMITTED")
     );
     let nested =
-        |word| format!(r#"{{"evidence": [{{"name": "{word}"}}], "verdict": "violation"}}"#);
-    assert_eq!(mask_of("PASSWORD", "violation").json(&nested("violation")), nested("OMITTED"));
+        |word| format!(r#"{{"evidence": [{{"name": "{word}"}}], "verdict": "inconclusive"}}"#);
+    assert_eq!(
+        mask_of("PASSWORD", "inconclusive").json(&nested("inconclusive")),
+        nested("OMITTED")
+    );
     assert_eq!(mask_of("PASSWORD", "123456789012").json(json), json);
 
-    let project = tempfile::Builder::new().prefix("my wordpress-").tempdir().unwrap();
+    let project = tempfile::Builder::new().prefix("my wordpress1-").tempdir().unwrap();
     let text = |word| format!("{}/out: login {word} at /v1/{word}", project.path().display());
-    assert_eq!(mask_of("PASSWORD", "wordpress").text(&text("wordpress")), text("OMITTED"));
+    assert_eq!(mask_of("PASSWORD", "wordpress1").text(&text("wordpress1")), text("OMITTED"));
 }
 
 #[test]
@@ -206,11 +230,11 @@ fn the_names_of_a_system_its_roles_and_its_programs_are_not_masked() {
 
 #[test]
 fn the_names_of_services_and_of_files_in_this_directory_are_not_masked() {
-    let compose = "services: { wordpress: { environment: { DB_PASSWORD: wordpress } } }";
+    let compose = "services: { wordpress1: { environment: { DB_PASSWORD: wordpress1 } } }";
     let mask = found_in("compose.yml", compose, Syntax::Settings).mask();
     assert_eq!(
-        mask.text("node wordpress, DB_PASSWORD=wordpress"),
-        "node wordpress, DB_PASSWORD=OMITTED"
+        mask.text("node wordpress1, DB_PASSWORD=wordpress1"),
+        "node wordpress1, DB_PASSWORD=OMITTED"
     );
 
     assert_eq!(
