@@ -55,6 +55,8 @@ pub struct Quirks {
     pub faulted_switches: bool,
     /// A scripted link fault without `links` prefers its first target, and ignores the others.
     pub loose_targets: bool,
+    /// The request `setup` of `[client.http]` is not sent.
+    pub no_http_setup: bool,
     /// Under the tracer, a delivered segment is acknowledged even if the reverse link is blocked.
     pub unblockable_acks: bool,
     /// Under the tracer, a fault on one of a node's processes counts although it may miss a daemon, and
@@ -107,6 +109,7 @@ impl Manifest {
             no_elections: !self.internal.follows_elections,
             faulted_switches: !self.internal.follows_elections,
             loose_targets: !self.internal.follows_elections,
+            no_http_setup: !self.internal.follows_elections,
             unblockable_acks: is_lockstep && !self.internal.drops_acks,
             ignored_daemons: is_lockstep && !self.internal.drops_acks,
             waits_without_quorum: predates_quorum,

@@ -102,7 +102,10 @@ pub(super) fn answer(agent: &Agent, node: &str, http: &Http, request: &Json) -> 
 
 /// Translates an HTTP response to a reply body.
 fn interpret(exchange: &Exchange, kind: &str, status: u16, text: &str) -> Json {
-    let detail = || format!("HTTP {status}: {text:.200}");
+    let detail = || match kind {
+        "setup" => format!("`setup` got HTTP {status}, which `refused` does not list: {text:.200}"),
+        _ => format!("HTTP {status}: {text:.200}"),
+    };
     let done = |value: Option<Json>| {
         let mut body = json!({ "type": format!("{kind}_ok") });
         if exchange.value.is_some() {

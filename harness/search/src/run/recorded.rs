@@ -49,7 +49,12 @@ impl Prepared {
 
     /// Makes runs repeat a recorded run, with all its quirks and interruptions.
     #[must_use]
-    pub fn repeating(self, recorded: &Manifest) -> Prepared {
+    pub fn repeating(mut self, recorded: &Manifest) -> Prepared {
+        let client = self.built.system.client.as_mut().filter(|it| it.http.is_some());
+        if let Some(client) = client.filter(|_| recorded.quirks().no_http_setup) {
+            client.features.retain(|it| it != "setup");
+        }
+
         let stops = recorded.internal.stopped_after_turns.clone();
         let syscalls_max = recorded.internal.stopped_after_syscalls;
         Prepared { stops, syscalls_max, quirks: recorded.quirks(), ..self.with_draws_of(recorded) }
