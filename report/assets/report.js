@@ -7,10 +7,11 @@
 
 /**
  * @typedef {{from: number, to: number, what: string}} Span
- * @typedef {{id: number, name: string, targets: string[], from: number, to: number, effective: boolean}} Fault
+ * @typedef {{id: number, name: string, description: string, targets: string[], from: number, to: number, effective: boolean}} Fault
  * @typedef {{name: string, leads: Span[], outages: Span[]}} RaftNode
  * @typedef {{count: number, texts: number, cells: number, hasTimes: boolean, unit: number, span: [number, number], history: [number, number],
- *   names: string[], keys: string[], clients: string[], activity: {faults: Fault[], nodes: RaftNode[]}, finding: number[], found: number | null}} Data
+ *   names: string[], keys: string[], clients: string[], activity: {faults: Fault[], nodes: RaftNode[]}, finding: number[], found: number | null,
+ *   outline: {time: number, nodes: string[], fault: number | null}[]}} Data
  * @typedef {{began: Float64Array, ended: Float64Array, row: Float64Array, kind: Float64Array, key: Float64Array,
  *   value: Float64Array, line: Float64Array, lines: Float64Array, texts: (at: number) => string}} Operations
  * @typedef {{begun: Float64Array, latencies: Float64Array, outcomes: Float64Array, busy: Float64Array}} Cells
@@ -192,12 +193,13 @@ function openRecords() {
 addEventListener("hashchange", openRecords);
 openRecords();
 const sequence = document.getElementById("sequence");
-if (sequence) showSteps(sequence);
+// Stepping skips hidden lines, so it must wait until the section is opened.
+sequence?.closest("details")?.addEventListener("toggle", () => showSteps(sequence), { once: true });
 const whole = document.getElementById("whole");
 const data = /** @type {Data | null} */ (JSON.parse(textOf("data")));
 /** @param {unknown} error */
 const cannotShow = (error) => whole?.replaceChildren(element("p", `This browser cannot show the operations: ${error}`));
-if (whole && data && data.count > 0) {
+if (whole && data && (data.count > 0 || data.outline.length > 0)) {
   // The operations are at the end of the page, which may still be loading.
   const isLoaded = new Promise((done) => (document.readyState === "loading" ? addEventListener("DOMContentLoaded", done) : done(null)));
   const operations = isLoaded.then(() => readOperations(data));

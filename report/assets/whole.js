@@ -1,5 +1,5 @@
 // @ts-check
-// The timeline of the whole run. It draws the summary cells (see `cells.rs`) while a long history
+// The timeline of the whole run, which opens at the finding. It draws the summary cells (see `cells.rs`) while a long history
 // is being decoded, and whenever too many operations are in view.
 "use strict";
 /* exported showWhole */
@@ -25,7 +25,6 @@ const RANKS = [2, 1, 3];
 function showWhole(place, data, cells, operations) {
   const outcomes = ["ok", "failed", "unknown"];
   const [first, last] = [data.span[0], Math.max(data.span[1], data.span[0] + 1)];
-  const finding = new Set(data.finding);
   let [from, to] = [first, last];
   let selected = -1;
 
@@ -139,7 +138,7 @@ function showWhole(place, data, cells, operations) {
       context.rect(left, y, right - left, h);
       context.clip();
       context.fillStyle = colour.ground;
-      context.fillText(label, left + 3, y + h / 2);
+      context.fillText(label, left + (data.outline.length > 0 ? 11 : 3), y + h / 2);
       context.restore();
     }
   };
@@ -195,8 +194,7 @@ function showWhole(place, data, cells, operations) {
       for (const at of row.subarray(low, high)) {
         if (all.ended[at] < from) continue;
         const outcome = outcomes[all.kind[at] % 4];
-        const isMarked = finding.has(at);
-        bar(all.began[at], Math.min(all.ended[at], last), top, thick, colour[isMarked ? "marked" : outcome], describe(at));
+        bar(all.began[at], Math.min(all.ended[at], last), top, thick, colour[outcome], describe(at));
         if (at === selected) {
           context.strokeStyle = colour.text;
           context.lineWidth = 2;
@@ -238,6 +236,15 @@ function showWhole(place, data, cells, operations) {
         if (rank > 0) paint(at, 0, RANKED[rank], rank === 3 ? 1 : Math.max(0.25, Math.min(1, busy[at])));
       });
     });
+  };
+
+  /** The finding's operations stay visible at any zoom. @param {number} client @param {number} y @param {number} h */
+  const drawCited = (client, y, h) => {
+    const shortest = ((to - from) / (width - GUTTER)) * 5;
+    for (const at of data.finding.filter((one) => all.row[one] === client)) {
+      const end = Math.max(Math.min(all.ended[at], last), all.began[at] + shortest);
+      bar(all.began[at], end, y + 1, Math.max(1, h - 2), colour.marked, describe(at));
+    }
   };
 
   /** @param {number} y @param {number} h */
@@ -353,7 +360,7 @@ function showWhole(place, data, cells, operations) {
         (top) => {
           for (const fault of faults.filter(shown)) {
             context.globalAlpha = fault.effective ? 1 : 0.4;
-            bar(fault.from, fault.to, top + fault.row * 15 + 1, 13, colour.fault, `${fault.name} ${fault.targets.join(" ")}`);
+            bar(fault.from, fault.to, top + fault.row * 15 + 1, 13, colour.fault, fault.description);
           }
           context.globalAlpha = 1;
         },
@@ -384,9 +391,12 @@ function showWhole(place, data, cells, operations) {
 
     // Browsers limit the height of a canvas.
     const least = Math.max(1, Math.min(4, Math.floor(8192 / rows.length)));
-    const room = Math.max(least, Math.min(18, Math.floor(520 / rows.length)));
+    const room = Math.max(least, Math.min(18, Math.max(Math.floor(200 / rows.length), Math.min(13, Math.floor(520 / rows.length)))));
     data.clients.forEach((client, at) => {
-      const draw = (/** @type {number} */ top, /** @type {number} */ h) => drawClient(at, top, h);
+      const draw = (/** @type {number} */ top, /** @type {number} */ h) => {
+        drawClient(at, top, h);
+        drawCited(at, top, h);
+      };
       const hit = (/** @type {number} */ time) => {
         const near = ((to - from) / width) * 4;
         const before = firstFrom(rows[at], time + near);
@@ -420,6 +430,31 @@ function showWhole(place, data, cells, operations) {
     context.fillText(label, left + 5, 9);
   };
 
+  /** Repeats the numbers of the page's first sentences, in the rows of their faults and nodes. */
+  const drawOutline = () => {
+    const firstNode = faults.length > 0 ? 1 : 0;
+    /** The right edge of the last number in each row. @type {Map<number, number>} */
+    const taken = new Map();
+    context.textAlign = "center";
+    data.outline.forEach((event, at) => {
+      const time = event.time / 1e3;
+      const fault = faults.find((one) => one.id === event.fault);
+      const node = Math.max(0, data.activity.nodes.findIndex((one) => one.name === event.nodes[0]));
+      const y = fault ? parts[0].y + fault.row * 15 + 7 : parts[firstNode + node].y + 9;
+      if (time < from || time > to) return;
+
+      const centre = Math.max(x(time), (taken.get(y) ?? 0) + 8);
+      taken.set(y, centre + 8);
+      context.beginPath();
+      context.arc(centre, y, 8, 0, 2 * Math.PI);
+      context.fillStyle = colour.text;
+      context.fill();
+      context.fillStyle = colour.ground;
+      context.fillText(String(at + 1), centre, y + 1);
+    });
+    context.textAlign = "start";
+  };
+
   const draw = () => {
     drawn = true;
     const style = getComputedStyle(document.documentElement);
@@ -448,6 +483,7 @@ function showWhole(place, data, cells, operations) {
       context.fillText(part.label, 4, part.y + Math.min(part.height, 18) / 2, GUTTER - 58);
     }
     drawFinding();
+    drawOutline();
     canvas.dataset.drawn = String(Number(canvas.dataset.drawn ?? 0) + 1);
   };
   const scheduleDraw = () => {
@@ -513,15 +549,20 @@ function showWhole(place, data, cells, operations) {
     select(at);
   };
 
-  const toFinding = () => {
-    const marked = data.finding;
-    if (data.found !== null) view(data.found - 5e5, data.found + 1e5);
-    if (all.began.length === 0 || marked.length === 0) return;
-    const start = Math.min(...marked.map((at) => all.began[at]));
-    const end = Math.max(...marked.map((at) => Math.min(all.ended[at], last)));
-    const room = Math.max(end - start, 100 * data.unit) * 0.3;
+  const viewFinding = () => {
+    const marked = all.began.length > 0 ? data.finding : [];
+    const ofOperations = marked.flatMap((at) => [all.began[at], all.ended[at]]).filter(Number.isFinite);
+    const ofOutline = data.outline.map((event) => event.time / 1e3);
+    const times = [...(ofOutline.length > 0 ? ofOutline : ofOperations), ...(data.found === null ? [] : [data.found])];
+    if (times.length === 0) return;
+
+    const [start, end] = [Math.min(...times), Math.max(...times)];
+    const room = end > start ? Math.max(end - start, 100 * data.unit) * 0.2 : 2e5;
     view(start - room, end + room);
-    select(marked[marked.length - 1]);
+  };
+  const toFinding = () => {
+    viewFinding();
+    if (all.began.length > 0 && data.finding.length > 0) select(data.finding[data.finding.length - 1]);
   };
 
   /** @param {string} label @param {() => void} act */
@@ -536,7 +577,7 @@ function showWhole(place, data, cells, operations) {
   control("+", () => zoom(0.5));
   control("◀", () => view(from - (to - from) / 2, to - (to - from) / 2));
   control("▶", () => view(from + (to - from) / 2, to + (to - from) / 2));
-  controls.append(element("span", "Drag to move, Ctrl and the wheel or two fingers to zoom. Lines: p50 and p99 latency. Pink: the finding and its operations.", { class: "hint" }));
+  controls.append(element("span", "Drag to move, Ctrl and the wheel or two fingers to zoom. Lines: p50 and p99 latency.", { class: "hint" }));
 
   /** @type {Map<number, number>} */
   const pointers = new Map();
@@ -604,11 +645,13 @@ function showWhole(place, data, cells, operations) {
     }
   });
 
-  place.replaceChildren(controls, canvas, about);
+  place.replaceChildren(canvas, controls, about);
+  viewFinding();
   if (cells) draw();
   operations.then(
     (read) => {
       take(read);
+      viewFinding();
       draw();
       canvas.dataset.complete = "true";
     },

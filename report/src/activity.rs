@@ -6,6 +6,7 @@ use protocol::trace::Fact;
 use results::fault_group::Group;
 use results::manifest::RunManifest;
 use results::marks::RunTimes;
+use results::power_loss::PowerLoss;
 use results::status_log::StatusRecord;
 use results::timeline::describe_fault;
 use results::window::ALWAYS;
@@ -25,13 +26,15 @@ pub struct Fault {
     pub id: u64,
     pub name: String,
     pub targets: Vec<String>,
-    #[serde(skip)]
     pub description: String,
     /// The times of injection and heal, in microseconds.
     pub from: u64,
     pub to: u64,
     /// Whether there is evidence that it took effect.
     pub effective: bool,
+    /// Whether it has discarded unsynced writes.
+    #[serde(skip)]
+    pub has_lost_writes: bool,
     /// The evidence events, as JSON.
     #[serde(skip)]
     pub evidence: Vec<String>,
@@ -110,12 +113,14 @@ fn faults(events: &[FaultEvent], end: u64) -> Vec<Fault> {
                 from: time,
                 to: end.max(time),
                 effective: false,
+                has_lost_writes: false,
                 evidence: Vec::new(),
             });
             continue;
         }
         let Some(fault) = at.get(&event.id).map(|&at| &mut faults[at]) else { continue };
         fault.effective |= event.shows_effect();
+        fault.has_lost_writes |= PowerLoss::of(event).is_some_and(|it| !it.lost.is_empty());
         if event.op == FaultOp::Heal {
             fault.to = time;
         }

@@ -1,7 +1,5 @@
 //! The last sections of the page: faults, node logs, history lines and the scenario.
 
-use std::collections::HashSet;
-
 use maud::{Markup, html};
 
 use crate::page::Page;
@@ -14,33 +12,25 @@ impl Page<'_> {
         let lost = self.missing.about("faults.jsonl");
         html! {
             @if !faults.is_empty() || lost.is_some() {
-                section {
-                    h2 { "Faults" }
+                details .section {
+                    summary { h2 { "Faults, with evidence of their effects" } }
                     (self.missing.note(&["faults.jsonl"]))
-                    details {
-                        summary {
-                            @match faults.len() + self.activity.omitted {
-                                1 => "1 fault, with evidence of its effect",
-                                count => { (count) " faults, with evidence of their effects" },
-                            }
-                        }
-                        table {
-                            thead { tr { th { "from" } th { "to" } th { "fault" } th { "nodes" } th { "action" } th { "evidence" } } }
-                            tbody {
-                                @for fault in faults {
-                                    tr {
-                                        td { (seconds(fault.from * 1_000)) }
-                                        td { (seconds(fault.to * 1_000)) }
-                                        td { (Shown(&fault.name)) }
-                                        td { (Shown(&fault.targets.join(", "))) }
-                                        td { (Shown(&fault.description)) }
-                                        td { @if fault.effective { (Shown(&fault.evidence.join(" "))) } @else { "none: no effect was observed" } }
-                                    }
+                    table {
+                        thead { tr { th { "from" } th { "to" } th { "fault" } th { "nodes" } th { "action" } th { "evidence" } } }
+                        tbody {
+                            @for fault in faults {
+                                tr {
+                                    td { (seconds(fault.from * 1_000)) }
+                                    td { (seconds(fault.to * 1_000)) }
+                                    td { (Shown(&fault.name)) }
+                                    td { (Shown(&fault.targets.join(", "))) }
+                                    td { (Shown(&fault.description)) }
+                                    td { @if fault.effective { (Shown(&fault.evidence.join(" "))) } @else { "none: no effect was observed" } }
                                 }
                             }
                         }
-                        @if self.activity.omitted > 0 { p { (self.activity.omitted) " later faults are omitted." } }
                     }
+                    @if self.activity.omitted > 0 { p { (self.activity.omitted) " later faults are omitted." } }
                 }
             }
         }
@@ -48,22 +38,22 @@ impl Page<'_> {
 
     pub fn logs(&self) -> Markup {
         let Some((run, manifest)) = self.run else { return html! {} };
-        let exited: HashSet<&str> = manifest.exits.iter().map(|exit| exit.node.as_str()).collect();
+        let mut tails = Vec::from_iter(manifest.nodes.iter().map(|it| (it, log_tail(run, it))));
+        tails.retain(|(_, tail)| !tail.as_ref().is_ok_and(String::is_empty));
+
         html! {
-            section {
-                h2 { "Node logs" }
-                @for node in &manifest.nodes {
-                    @let tail = log_tail(run, node);
-                    details open[exited.contains(node.as_str())] {
-                        summary {
+            @if !tails.is_empty() {
+                details .section {
+                    summary { h2 { "Node logs" } }
+                    @for (node, tail) in &tails {
+                        h3 {
                             (Shown(&manifest.label(node)))
-                            @match &tail {
-                                Ok(tail) if tail.is_empty() => ": the log is empty",
+                            @match tail {
                                 Ok(tail) => { ": the last " (tail.lines().count()) " lines" },
                                 Err(why) => { ": the log cannot be read: " (Shown(&why.to_string())) },
                             }
                         }
-                        @if let Ok(tail) = &tail { pre { (Lines(tail)) } }
+                        @if let Ok(tail) = tail { pre { (Lines(tail)) } }
                     }
                 }
             }
@@ -73,14 +63,11 @@ impl Page<'_> {
     pub fn history_lines(&self) -> Markup {
         html! {
             @if !self.records.is_empty() {
-                section {
-                    h2 { "Lines of the history around the finding" }
-                    details #records {
-                        summary { (self.records.len()) " lines of history.jsonl" }
-                        ol .records {
-                            @for (number, text) in &self.records {
-                                li value=(number) id=(format!("line-{number}")) { code { (Shown(text)) } }
-                            }
+                details #records .section {
+                    summary { h2 { "Lines of the history around the finding" } }
+                    ol .records {
+                        @for (number, text) in &self.records {
+                            li value=(number) id=(format!("line-{number}")) { code { (Shown(text)) } }
                         }
                     }
                 }
@@ -92,10 +79,10 @@ impl Page<'_> {
         let Some((_, manifest)) = self.run else { return html! {} };
         let text = manifest.scenario.to_toml(&[]);
         html! {
-            section {
-                h2 { "Scenario" }
+            details .section {
+                summary { h2 { "Scenario" } }
                 p { "Save it as a file. Then " code { "whitewater run FILE --seed " (manifest.seed) } " repeats the run on another machine." }
-                details { summary { "scenario.toml" } pre { (Lines(&text)) } }
+                pre { (Lines(&text)) }
             }
         }
     }

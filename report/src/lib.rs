@@ -7,7 +7,8 @@
 //!   [`code_coverage`] renders the functions that a run or a soak reached, and [`logs`] state lines.
 //! - [`meaning`] explains each check, and [`diagram`] draws a counterexample for terminals.
 //! - `overview`, `cells` and `activity` collect the timeline's data. `counterexample`, `cycle` and
-//!   `sequence` draw the diagrams, and `page` assembles everything.
+//!   `sequence` draw the diagrams. `outline` chooses the events of `first_screen` and `mermaid`, and
+//!   `page` assembles everything.
 //!
 //! Text from users and nodes passes through `shown` and is escaped by `maud`, so it is never
 //! markup.
@@ -22,6 +23,7 @@ mod counterexample;
 mod cycle;
 pub mod diagram;
 mod expected;
+mod first_screen;
 pub mod folder;
 mod layout;
 pub mod logs;
@@ -29,8 +31,12 @@ pub mod logs;
 pub mod masking;
 pub mod meaning;
 mod merged;
+#[doc(hidden)]
+pub mod mermaid;
 mod missing;
 mod operation;
+#[doc(hidden)]
+pub mod outline;
 mod overview;
 mod packed;
 mod page;

@@ -37,8 +37,8 @@ pub fn section(run: &RunDir, manifest: &RunManifest, finding_time: u64, check: &
     }
     let before: BTreeMap<usize, Entry> = latest.into_values().flatten().collect();
     html! {
-        section {
-            h2 { "Logs, faults and operations around the finding" }
+        details .section {
+            summary { h2 { "Logs, faults and operations around the finding" } }
             p .hint {
                 "Up to " (BEFORE_MAX) " lines of each kind before it. For all of them: "
                 code { "whitewater logs RUN --around finding" }

@@ -9,15 +9,17 @@ use results::evidence::{Evidence, Examined, FindingRecord};
 use results::history::HistorySource;
 use results::manifest::{RunManifest, RunOutcome};
 use results::timeline::Subject;
-use results::{Check, CheckVerdict, Error, Overall, RunDir, RunVerdict, ShouldStop};
+use results::{Check, CheckVerdict, Error, RunDir, RunVerdict, ShouldStop};
 use serde_json::{Value as Json, json};
 
 use crate::activity::{self, Activity};
-use crate::meaning::{disk_model, headline, meaning};
+use crate::first_screen::has_proof;
+use crate::meaning::{disk_model, headline};
 use crate::missing::Missing;
+use crate::outline::Outline;
 use crate::overview::{self, CitedOp, Overview, Selection};
 use crate::records::records;
-use crate::shown::{Lines, Shown, json as script_json, seconds, truncate};
+use crate::shown::{Lines, Shown, folded, json as script_json, seconds};
 use crate::{Command, code_coverage, counterexample, cycle, expected, merged, sequence, story};
 
 pub const SCRIPTS: [&str; 2] =
@@ -27,8 +29,6 @@ pub const SCRIPTS: [&str; 2] =
 pub const IN_PROGRESS: &str = "in-progress";
 /// The maximum number of findings shown in full. Further violated checks show only their reason.
 const FINDINGS_MAX: usize = 5;
-/// The longest headline that is taken from a check's reason, in characters.
-const HEADLINE_CHARS: usize = 200;
 /// The invariants whose findings show chain hashes.
 const COMPARE_HASHES: [Invariant; 4] = [
     Invariant::LogMatching,
@@ -40,11 +40,13 @@ const COMPARE_HASHES: [Invariant; 4] = [
 /// The content of the page.
 pub struct Page<'a> {
     title: String,
-    verdict: &'a RunVerdict,
-    overview: Option<Overview>,
+    pub verdict: &'a RunVerdict,
+    pub overview: Option<Overview>,
     /// The reason why there is no overview.
-    overview_error: String,
+    pub overview_error: String,
     pub activity: Activity,
+    /// What led to the first finding.
+    pub outline: Outline,
     /// The Raft group whose leaders and events are shown.
     group: Option<&'a str>,
     pub run: Option<(&'a RunDir, &'a RunManifest)>,
@@ -56,11 +58,11 @@ pub struct Page<'a> {
     next: &'a [Command],
     pub records: Vec<(u64, String)>,
     /// The violated checks, the earliest finding first.
-    findings: Vec<Check>,
+    pub findings: Vec<Check>,
     /// Whether operations are identified by the positions of their events instead of their lines.
     by_position: bool,
     /// Whether a budget or a signal stopped the reading of the records.
-    is_partial: bool,
+    pub is_partial: bool,
     /// The pages of the histories that test commands wrote.
     embedded: Vec<String>,
 }
@@ -103,6 +105,7 @@ pub fn of_run(
         overview_error: overview.as_ref().err().map(ToString::to_string).unwrap_or_default(),
         overview: overview.ok(),
         activity,
+        outline: Outline::default(),
         run: Some((run, manifest)),
         sequence: None,
         finding_time: None,
@@ -119,6 +122,9 @@ pub fn of_run(
     if !is_partial {
         page.finding_time = page.findings.first().and_then(|check| Subject::onset_of(run, check));
         page.sequence = page.sequence(run, manifest);
+        if let Some(check) = page.findings.first() {
+            page.outline = Outline::with_activity(run, check, &page.activity);
+        }
     }
     page.render().into_string()
 }
@@ -156,6 +162,7 @@ pub fn of_history(
         overview: Some(overview),
         overview_error: String::new(),
         activity: Activity::default(),
+        outline: Outline::default(),
         run: None,
         group: None,
         sequence: None,
@@ -178,7 +185,7 @@ fn violations(verdict: &RunVerdict) -> impl Iterator<Item = &Check> {
     verdict.checks.iter().filter(|check| check.verdict == CheckVerdict::Violation)
 }
 
-fn is_running(verdict: &RunVerdict) -> bool {
+pub fn is_running(verdict: &RunVerdict) -> bool {
     matches!(&verdict.checks[..], [check] if check.name == IN_PROGRESS)
 }
 
@@ -239,7 +246,9 @@ impl Page<'_> {
                 body {
                     main {
                         (self.top())
+                        (self.timeline())
                         (self.findings())
+                        (self.about())
                         @for page in &self.embedded {
                             section {
                                 h2 { "The commands' history" }
@@ -252,7 +261,6 @@ impl Page<'_> {
                             (merged::section(run, manifest, finding_time, &self.findings[0].name))
                         }
                         @if let Some(sequence) = &self.sequence { (sequence) }
-                        (self.timeline())
                         (self.checks())
                         (self.faults())
                         @if let Some((run, _)) = self.run.filter(|_| !self.is_partial) { (code_coverage::section(run)) }
@@ -277,6 +285,7 @@ impl Page<'_> {
         let Some(overview) = &self.overview else { return Json::Null };
         let end =
             self.run.and_then(|(_, manifest)| manifest.times.end).map_or(0, |end| end / 1_000);
+        let cited = self.findings.first().into_iter().flat_map(|it| self.cited(it));
         json!({
             "count": overview.count,
             "texts": overview.texts,
@@ -289,32 +298,22 @@ impl Page<'_> {
             "clients": overview.clients,
             "activity": self.activity,
             "unit": overview.unit_ns as f64 / 1e3,
+            "outline": self.outline.events,
             "found": self.finding_time.map(|ns| ns as f64 / 1e3),
-            "finding": overview.cited.values().filter_map(|one| one.at).collect::<Vec<_>>(),
+            "finding": BTreeSet::from_iter(cited.filter_map(|one| one.at)),
         })
     }
 
-    fn top(&self) -> Markup {
-        let verdict = self.verdict;
+    /// What was tested, and what to do next.
+    fn about(&self) -> Markup {
         html! {
-            header {
-                p .verdict.(verdict.verdict.as_str()) { (verdict.verdict.as_str()) }
-                h1 { (Shown(&self.headline())) }
-                @if verdict.verdict == Overall::Violation {
-                    @if let Some(affected) = self.affected() { p { "Affected: " (Shown(&affected)) "." } }
-                }
-                @for failure in &verdict.harness_failures {
-                    p .warning { "Harness failure while " (Shown(&failure.during)) ": " (Shown(&failure.reason)) }
-                }
-                @if self.is_partial {
-                    p .warning { "This page is incomplete: the budget ran out, or a signal arrived, before all records were read." }
-                }
-                (self.missing.list())
+            section aria-label="The run" {
                 dl .facts {
                     @for (name, value) in self.facts() { div { dt { (name) } dd { (Shown(&value)) } } }
                     @if let Some(group) = self.group { div { dt { "Raft group shown" } dd { (Shown(group)) } } }
                 }
-                @if let Some(coverage) = Coverage::of(verdict).filter(|it| *it != Coverage::default()) {
+                @if let Some(affected) = self.affected() { p { "Affected: " (Shown(&affected)) "." } }
+                @if let Some(coverage) = Coverage::of(self.verdict).filter(|it| *it != Coverage::default()) {
                     p { "Exercised: " (Shown(&coverage.report().headline())) }
                 }
                 @if !self.next.is_empty() {
@@ -322,38 +321,6 @@ impl Page<'_> {
                         @for (what, command) in self.next { dt { (what) } dd { code { (Shown(command)) } } }
                     }
                 }
-            }
-        }
-    }
-
-    /// The verdict in one sentence.
-    fn headline(&self) -> String {
-        let of = |wanted| match (wanted, self.findings.first()) {
-            (CheckVerdict::Violation, Some(first)) => Some(first),
-            _ => self.verdict.checks.iter().find(|check| check.verdict == wanted),
-        };
-        match self.verdict.verdict {
-            Overall::Violation => {
-                let Some(check) = of(CheckVerdict::Violation) else {
-                    return "A check found a violation.".to_owned();
-                };
-                headline(check)
-                    .map_or_else(|| truncate(&check.reason, HEADLINE_CHARS), Into::into)
-                    .into_owned()
-            }
-            Overall::Valid => "All applicable checks passed.".to_owned(),
-            Overall::Unknown if is_running(self.verdict) => {
-                "The run is still in progress.".to_owned()
-            }
-            Overall::Unknown => match of(CheckVerdict::Unknown) {
-                Some(check) => match meaning(&check.name) {
-                    Some(meaning) => format!("It is not known {}.", meaning.question),
-                    None => format!("The check {} could not decide.", check.name),
-                },
-                None => "Nothing could be checked.".to_owned(),
-            },
-            Overall::HarnessFailure => {
-                "Harness failure. This is not a finding about the system under test.".to_owned()
             }
         }
     }
@@ -428,13 +395,19 @@ impl Page<'_> {
         events.iter().filter_map(|events| overview.cited.get(events.first()?)).collect()
     }
 
+    /// The operation that cannot be linearized.
+    fn marked(&self, check: &Check) -> Option<&CitedOp> {
+        let (at, events) = (Evidence::of(check).marked?, events_of(check, self.by_position));
+        self.overview.as_ref()?.cited.get(events.get(at)?.first()?)
+    }
+
+    pub fn reason(&self, check: &Check) -> Markup {
+        html! { p .reason { (expected::sentence(check, &self.cited(check), self.marked(check))) } }
+    }
+
     fn finding(&self, check: &Check) -> Markup {
-        let cited = self.cited(check);
-        let evidence = Evidence::of(check);
-        let marked = evidence.marked.and_then(|at| {
-            let events = events_of(check, self.by_position);
-            self.overview.as_ref()?.cited.get(events.get(at)?.first()?)
-        });
+        let (cited, marked, evidence) =
+            (self.cited(check), self.marked(check), Evidence::of(check));
 
         let run = self.run.map(|(run, _)| evidence.traces_in(run));
         // The page's leaderships apply only to the Raft group that it shows.
@@ -446,15 +419,15 @@ impl Page<'_> {
         });
         let around = run.map(|run| story::around(&run, &evidence));
 
-        let summary = headline(check);
-        // The headline of the first finding is already the page's title.
-        let summary = summary.filter(|summary| *summary != self.headline());
+        // The first finding is already the page's title.
+        let summary = headline(check).filter(|_| self.findings.first() != Some(check));
+        let sentences = Vec::from_iter(evidence.operations.iter().chain(&evidence.events));
 
         html! {
             section {
                 h2 { "Violation: " code { (Shown(&check.name)) } }
                 @if let Some(summary) = summary { p { (Shown(summary)) } }
-                p .reason { (expected::sentence(check, &cited, marked)) }
+                @if !has_proof(check) && !self.has_reason_on_top(check) { (self.reason(check)) }
                 @if cited.is_empty() && !evidence.lines.is_empty() && evidence.cycle.is_empty() {
                     p .warning { "No timeline: these operations are no longer in the history." }
                 }
@@ -473,9 +446,10 @@ impl Page<'_> {
                 @if let Some(story) = story {
                     h3 { "Sequence of events" }
                     (story)
-                } @else {
-                    ul { @for sentence in evidence.operations.iter().chain(&evidence.events) { li { (Shown(sentence)) } } }
+                } @else if !sentences.is_empty() {
+                    ul { @for sentence in sentences { li { (Shown(sentence)) } } }
                 }
+                @if has_proof(check) { details { summary { "The proof" } (self.reason(check)) } }
                 @if let Some(around) = around { (around) }
                 details {
                     summary { "The evidence as JSON" }
@@ -510,14 +484,12 @@ impl Page<'_> {
             return html! {};
         };
         let lost = summary["lost"].as_array().into_iter().flatten().filter_map(Json::as_str);
-        html! {
-            section {
-                h2 { "Writes lost to power loss" }
-                p .hint { "The latest before the violation; see faults.jsonl for earlier ones." }
-                ul { @for write in lost { li { code { (Shown(write)) } } } }
-                p { (disk_model(summary)) }
-            }
-        }
+        let content = html! {
+            p .hint { "The latest before the violation; see faults.jsonl for earlier ones." }
+            ul { @for write in lost { li { code { (Shown(write)) } } } }
+            p { (disk_model(summary)) }
+        };
+        folded("Writes lost to power loss", &content)
     }
 
     /// Lists the latest faults that were injected at code sites before the first violation.
@@ -525,16 +497,11 @@ impl Page<'_> {
         let Some(Json::Array(stalls)) = self.verdict.stats.get(RunVerdict::SITES) else {
             return html! {};
         };
-        html! {
-            section {
-                h2 { "Faults at sites" }
-                p .hint { "The latest before the violation; shrinking finds those that matter." }
-                details {
-                    summary { "Their source lines, which may be unrelated" }
-                    ul { @for stall in stalls.iter().filter_map(Json::as_str) { li { (Shown(stall)) } } }
-                }
-            }
-        }
+        let content = html! {
+            p .hint { "The latest before the violation, which may be unrelated; shrinking finds those that matter." }
+            ul { @for stall in stalls.iter().filter_map(Json::as_str) { li { (Shown(stall)) } } }
+        };
+        folded("Faults at sites", &content)
     }
 
     /// Shows the first finding. Later findings are collapsed, because they may be consequences of
@@ -590,42 +557,12 @@ impl Page<'_> {
         let is_missing = sources.iter().any(|name| self.missing.about(name).is_some());
         let note = self.missing.note(&sources);
         (diagram.markup.is_some() || is_missing).then(|| {
-            html! {
-                section {
-                    h2 { "Messages " (what) }
-                    (note)
-                    @if let Some(diagram) = diagram.markup { (diagram) } @else { p { "No messages were recorded." } }
-                }
-            }
+            let content = html! {
+                (note)
+                @if let Some(diagram) = diagram.markup { (diagram) } @else { p { "No messages were recorded." } }
+            };
+            folded(&format!("Messages {what}"), &content)
         })
-    }
-
-    fn timeline(&self) -> Markup {
-        html! {
-            section {
-                h2 { @if self.run.is_some() { "The whole run" } @else { "The whole history" } }
-                (self.missing.note(&["history.jsonl", "faults.jsonl"]))
-                @match &self.overview {
-                    Some(overview) => {
-                        @if overview.omitted != [0, 0] {
-                            p .hint {
-                                "The page has " (overview.count) " operations; " (overview.omitted[0])
-                                " before and " (overview.omitted[1]) " after them are omitted."
-                            }
-                        }
-                        @if overview.shared_rows > 0 {
-                            p .hint {
-                                "There are more clients than rows: " (overview.shared_rows) " of them share rows with idle clients."
-                            }
-                        }
-                        div #whole .whole {
-                            noscript { p { "This part needs JavaScript." } }
-                        }
-                    },
-                    None => p .warning { "The history cannot be read: " (Shown(&self.overview_error)) },
-                }
-            }
-        }
     }
 
     fn checks(&self) -> Markup {
@@ -634,8 +571,8 @@ impl Page<'_> {
             a.verdict == CheckVerdict::Skipped && (a.verdict, &a.reason) == (b.verdict, &b.reason)
         };
         html! {
-            section {
-                h2 { "All checks" }
+            details .section open[self.findings.is_empty()] {
+                summary { h2 { "All checks" } }
                 table {
                     thead { tr { th { "check" } th { "verdict" } th { "why" } } }
                     tbody {

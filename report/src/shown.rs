@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use maud::{PreEscaped, Render};
+use maud::{Markup, PreEscaped, Render, html};
 use results::is_control;
 
 /// The bytes that are kept from the start and the end of a long text.
@@ -27,7 +27,7 @@ const LINES_MAX: usize = 2_000;
 impl Render for Lines<'_> {
     fn render_to(&self, buffer: &mut String) {
         for line in self.0.lines().take(LINES_MAX) {
-            Shown(line).render_to(buffer);
+            Shown(&line.replace('\t', "    ")).render_to(buffer);
             buffer.push('\n');
         }
         let omitted = self.0.lines().skip(LINES_MAX).count();
@@ -35,6 +35,11 @@ impl Render for Lines<'_> {
             buffer.push_str(&format!("… {omitted} lines are left out …"));
         }
     }
+}
+
+/// A section that shows only its title, until the reader opens it.
+pub fn folded(title: &str, content: &Markup) -> Markup {
+    html! { details .section { summary { h2 { (title) } } (content) } }
 }
 
 /// Elides the middle of a long text, and escapes control characters.

@@ -105,7 +105,7 @@ pub fn list(
         stays
     });
 
-    Some(html! {
+    (!steps.is_empty()).then(|| html! {
         ol .story {
             @if omitted > surplus { li .gap { "… " (omitted - surplus) " earlier steps are omitted" } }
             @for step in &steps {

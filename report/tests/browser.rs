@@ -37,6 +37,8 @@ fn the_finding_can_be_selected_and_the_messages_stepped_through() {
     let details = browser.eval("document.querySelector('#whole output').textContent");
     let details = details.as_str().unwrap();
     assert!(details.contains("read \"k1\"") && details.contains("On the same key"), "{details}");
+    browser.eval("document.querySelector('#sequence').closest('details').open = true");
+    browser.wait_for("document.querySelector('#sequence [aria-current]')");
     // The last step is the finding. The header shows the node states at the current step.
     let current = "document.querySelector('#sequence [aria-current]').textContent";
     let last = browser.eval(current);
@@ -175,7 +177,7 @@ fn keyboard_and_mouse_pan_zoom_and_select() {
     browser.wait_for(DRAWN);
     browser.eval("document.querySelector('#whole').scrollIntoView()");
     let picture = "document.querySelector('#whole canvas').toDataURL()";
-    let whole = browser.eval(picture);
+    let at_finding = browser.eval(picture);
     // Evaluates `act`, and returns the canvas once the next frame is drawn.
     let after = |browser: &mut Browser, act: &str| {
         browser.eval(act);
@@ -188,6 +190,8 @@ fn keyboard_and_mouse_pan_zoom_and_select() {
             "document.querySelector('#whole canvas').dispatchEvent(new KeyboardEvent('keydown', {{ key: '{key}' }}))"
         )
     };
+    let whole = after(&mut browser, &key("0"));
+    assert_ne!(whole, at_finding, "the page opens at the finding");
     let zoomed = after(&mut browser, &key("+"));
     assert_ne!(zoomed, whole);
     let right = after(&mut browser, &key("ArrowRight"));

@@ -27,12 +27,23 @@ fn data(page: &str) -> Json {
 }
 
 #[test]
-fn the_header_has_the_anomaly_the_affected_clients_and_commands() {
+fn the_first_screen_has_the_anomaly_its_story_and_the_timeline() {
     let page = page();
-    let top = between(&page, "<header>", "</header>");
-    assert!(top.contains("<h1>Not linearizable: no order"), "{top}");
-    assert!(top.contains("Affected: clients c0, c2."), "{top}");
-    assert!(top.contains("<code>whitewater replay 'a run'</code>"), "{top}");
+    let top = between(&page, "<header>", "id=\"whole\"");
+    assert!(top.contains("<h1>Not linearizable: no order") && !top.contains("<h2"), "{top}");
+    let sentences =
+        Vec::from_iter(between(top, "class=\"outline\">", "</ol>").split("<li>").skip(1));
+    let expected = [
+        "n2, n3 and n1, n4, n5 cannot reach each other, until 1.553 s. n3 is the leader of term 1.",
+        "n1 becomes the leader of term 2.",
+        "n1 acknowledges write k1 109.",
+        "n3 answers read k1 with null, as the deposed leader of term 1.",
+    ];
+    assert_eq!(sentences.len(), expected.len(), "{sentences:?}");
+    assert!(sentences.iter().zip(expected).all(|(it, text)| it.contains(text)), "{sentences:?}");
+
+    assert!(page.contains("Affected: clients c0, c2."));
+    assert!(page.contains("<code>whitewater replay 'a run'</code>"));
     let policy = between(&page, "Content-Security-Policy\" content=\"", "\"");
     let nonce = between(&page, "<script nonce=\"", "\"");
     assert!(policy.contains("default-src 'none'"), "{policy}");
@@ -42,7 +53,7 @@ fn the_header_has_the_anomaly_the_affected_clients_and_commands() {
 #[test]
 fn the_counterexample_marks_the_stale_read() {
     let page = page();
-    let finding = between(&page, "Violation: ", "Messages up to the finding");
+    let finding = between(&page, "<h1>", "Messages up to the finding");
     assert!(finding.contains("Expected 109 or a newer value, was null."), "{finding}");
     let marked = between(finding, "<g class=\"ok marked\">", "</g>");
     assert!(marked.contains("read → null") && marked.contains("▼ anomaly"), "{marked}");
@@ -66,9 +77,25 @@ fn the_counterexample_marks_the_stale_read() {
 }
 
 #[test]
+fn a_crash_is_quoted_with_its_stack() {
+    let run = RunDir::open(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/run")).unwrap();
+    let log = ["started", "panic: <index> is damaged", "\tmain.go:7"];
+    let reason = "node n1 exited unexpectedly: exit code 2: panic: <index> is damaged";
+    let exit =
+        json!([{"node": "n1", "time": 2_000_000_000, "status": "exit code 2", "log_tail": log}]);
+    let check = Check::new("unexpected-exit", CheckVerdict::Violation, reason).with_evidence(exit);
+
+    let page = report::of_run(&run, &RunVerdict::new("x", vec![check], Vec::new()), &[]).unwrap();
+    let top = between(&page, "<header>", "</header>");
+    assert!(top.contains("<h1>n1 crashed: panic: &lt;index&gt; is damaged</h1>"), "{top}");
+    assert!(top.contains("damaged\n    main.go:7") && !top.contains("started"), "{top}");
+    assert!(top.contains("At 2.000 s, n1 exits (exit code 2)."), "{top}");
+}
+
+#[test]
 fn arrows_point_from_sender_to_recipient() {
     let page = page();
-    let messages = between(&page, "Messages up to the finding", "</section>");
+    let messages = between(&page, "Messages up to the finding", "</details>");
     let line = |text: &str| {
         let line = messages.split("<li ").find(|line| line.contains(text));
         line.unwrap_or_else(|| panic!("{text} is missing")).to_owned()
@@ -98,8 +125,7 @@ fn faults_and_leaders_have_their_times_and_evidence() {
     assert_eq!(leads(0), json!([{"from": 1_432_900, "to": 2_455_800, "what": "term 2"}]));
     assert_eq!(leads(2), json!([{"from": 161_300, "to": 1_511_300, "what": "term 1"}]));
     assert_eq!(leads(1), json!([]));
-    let faults = between(&page, "<h2>Faults</h2>", "</section>");
-    assert!(faults.contains("1 fault, with evidence of its effect"), "{faults}");
+    let faults = between(&page, "<h2>Faults, with evidence", "</details>");
     assert!(
         faults.contains("partition-halves") && faults.contains("&quot;messages_dropped&quot;:30"),
         "{faults}"
@@ -117,12 +143,12 @@ fn the_appendix_has_history_lines_logs_and_the_scenario() {
     );
     // The marked bar links to that line.
     assert!(between(&page, "<svg class=\"bars\"", "</svg>").contains("href=\"#line-8\""));
-    let logs = between(&page, "Node logs", "</section>");
+    let logs = between(&page, "Node logs", "</details>");
     assert!(
         logs.contains("n1: the last 5 lines") && logs.contains("INFO is leader node=n1 term=2"),
         "{logs}"
     );
-    let scenario = between(&page, "<h2>Scenario</h2>", "</section>");
+    let scenario = between(&page, "<h2>Scenario</h2>", "</details>");
     assert!(
         scenario.contains("whitewater run FILE --seed 19")
             && scenario.contains("lease-outlives-leadership")

@@ -56,8 +56,8 @@ fn a_complete_run_has_no_warning() {
 #[test]
 fn a_missing_file_is_named_in_its_section() {
     for (name, heading) in [
-        ("history.jsonl", "The whole run</h2>"),
-        ("faults.jsonl", "Faults</h2>"),
+        ("history.jsonl", "aria-label=\"Timeline\""),
+        ("faults.jsonl", "Faults, with evidence"),
         ("messages.jsonl.zst", "Messages up to the finding</h2>"),
         ("nodes/n3/trace.0.jsonl", "Messages up to the finding</h2>"),
     ] {

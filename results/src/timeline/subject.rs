@@ -58,6 +58,11 @@ impl Op {
         number(&self.invoked, "time")
     }
 
+    /// The node of its last attempt.
+    pub fn node(&self) -> Option<&str> {
+        self.completed["node"].as_str().or(self.invoked["node"].as_str())
+    }
+
     /// Whether it only observes its object.
     pub fn is_read(&self) -> bool {
         Op::READS.contains(&text(&self.invoked, "f"))
