@@ -101,14 +101,20 @@ impl ApiCalls {
             Line::deserialize(line).map(drop)
         }
 
-        let path = run.path().join(SDK_DIR).join(FILE);
+        let path = ApiCalls::path(run);
         path.exists().then(|| read_json_log::<Versioned>(&path, "a call")).transpose().map(drop)
+    }
+
+    /// The file of a run's calls.
+    #[doc(hidden)]
+    pub fn path(run: &RunDir) -> std::path::PathBuf {
+        run.path().join(SDK_DIR).join(FILE)
     }
 
     /// The calls that `is_wanted` selects. It sees them without their results.
     pub fn read(run: &RunDir, is_wanted: impl Fn(&ApiCall) -> bool) -> ApiCalls {
         let (mut all, mut indexes) = (ApiCalls::default(), HashMap::new());
-        let path = run.path().join(SDK_DIR).join(FILE);
+        let path = ApiCalls::path(run);
         let manifest = path.exists().then(|| RunManifest::read(&run.manifest()).ok()).flatten();
         let Some(manifest) = manifest else { return all };
         let origin = manifest.virtual_unix_ns.unwrap_or(manifest.started_at_unix_ns);

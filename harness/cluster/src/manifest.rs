@@ -651,8 +651,9 @@ impl Bundle {
 }
 
 impl Input {
-    /// One of the reasons for omitting a file.
+    /// Two of the reasons for omitting a file.
     pub const SECRET: &str = "may hold a secret";
+    pub const IRREGULAR: &str = "not a regular file";
 }
 
 #[cfg(test)]

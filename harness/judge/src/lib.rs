@@ -48,6 +48,7 @@ pub use run::integrity::damaged_side_files;
 pub use run::parts::{Part, file as history_part, note as note_parts, note_answer};
 pub use run::progress::availability::AVAILABILITY;
 pub use run::progress::liveness::LIVENESS;
+pub use run::progress::stacks::{is_located_hang, is_stuck_alike};
 pub use run::progress::wait::{ELECTIONS_MIN, OP_TIMEOUTS_MIN};
 pub use run::regression::REGRESSION;
 pub use run::replicas::REPLICAS;

@@ -11,6 +11,7 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use cluster::host::{doctor, panics};
+use cluster::manifest::Manifest;
 use engine::coordinator::Snapshot;
 use engine::driver::{Watcher, storage};
 use judge::causes::{causes, findings, recurs};
@@ -22,6 +23,10 @@ use tokio::sync::mpsc;
 
 use super::early_stop::{EarlyStop, Question};
 use crate::run::{Finished, Prepared, Repeated, RunResult, UsageError};
+
+/// The recovery limit of a run that is only asked whether it has the stack of a known hang. A verdict
+/// needs a long wait, but a stack does not.
+const STACKS_AFTER: Duration = Duration::from_secs(2);
 
 /// Runs scenarios of one system.
 #[derive(Clone, Copy)]
@@ -133,9 +138,18 @@ impl<'a> Launcher<'a> {
             return (is_accepted || !(self.should_stop)()).then_some(is_accepted);
         }
 
-        let finished = Launcher { question: Some(question), ..*self }.run(scenario)?;
+        let hang = self.original.filter(|it| judge::is_located_hang(it));
+        let recovery_max = hang.map(|_| STACKS_AFTER).or(self.recovery_max);
+        let finished =
+            Launcher { question: Some(question), recovery_max, ..*self }.run(scenario)?;
+
+        let is_stuck = hang.is_some_and(|hang| {
+            let manifest = Manifest::read(&finished.run_dir.manifest());
+            manifest.is_ok_and(|it| judge::is_stuck_alike(hang, &it))
+        });
         let _ = std::fs::remove_dir_all(finished.run_dir.path());
         match &finished.result {
+            RunResult::Judged(_) if is_stuck => Some(true),
             RunResult::Judged(verdict) => {
                 let is_same = self.original.is_none_or(|it| recurs(it, verdict));
                 shows_failure(verdict, question.failure).map(|shows| shows && is_same)

@@ -40,7 +40,7 @@ pub struct Arguments {
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
     /// For `issue`: the time for running the same steps with other seeds and in real time. `0s` runs
-    /// nothing.
+    /// only the report's script.
     #[arg(long, default_value = "1m")]
     budget: Span,
 }
@@ -147,16 +147,25 @@ fn issue(
     let verdict = verdict_of(run);
     let FirstCause { pattern, check } = first_cause(&verdict)
         .ok_or_else(|| format!("run {} violates nothing: there is no bug to report", run.id()))?;
-    let issue = Issue::of(run, &verdict, &check).map_err(|error| error.to_string())?;
+    let mut issue = Issue::of(run, &verdict, &check).map_err(|error| error.to_string())?;
     let trials = (!budget.0.is_zero()).then(|| trials(run, &pattern, budget)).transpose();
     let trials = trials.inspect_err(|why| output::print_note(&format!("nothing was run: {why}")));
     let scenario = update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
     let out = out.filter(|it| it.extension().is_some_and(|it| it == "md"));
+    if out.is_some() {
+        let runtime = runtime().map_err(|error| error.to_string())?;
+        let stop = listen(&runtime);
+        issue.script.confirm(&Terminal, &|| stop.load(Ordering::Relaxed));
+    }
+
     let script =
         out.map_or(Ok(None), |it| issue.script.write_beside(it)).map_err(|it| it.to_string())?;
     match &script {
-        Some(path) => output::print_note(&format!("its script is {}", results::shown(path))),
-        None if issue.script.text.is_some() => output::print_note(
+        Some(path) => {
+            let (path, status) = (results::shown(path), issue.script.status());
+            output::print_note(&format!("its script is {path}. {status}"));
+        }
+        None if issue.script.exists() => output::print_note(
             "--out NAME.md also writes the steps as a script, if NAME.sh is free",
         ),
         None => {}

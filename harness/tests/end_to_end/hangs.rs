@@ -225,3 +225,38 @@ fn abandoned_connections_never_make_a_server_look_unavailable() {
     let done = run("-n 512").expect(results::exit_code::HARNESS_FAILURE);
     assert!(done.words().contains("many open files"), "{done}");
 }
+
+#[test]
+#[ignore = "second tier"]
+fn a_refused_setup_is_named_and_an_older_run_never_sends_it() {
+    let Some(scene) = shelf("refused-setup") else { return };
+    let flags = "--workload read-write --faults none --time-limit 1s --start-limit 2s";
+    run(&scene, flags, "none", VALID);
+    let manifest = scene.only_run("out").join("run.json");
+
+    let setup = "setup = { method = 'PUT', path = '/setup/it' }\n[api]";
+    scene.file("shelf.toml", SYSTEM.replace("[api]", setup));
+    let refused = scene.whitewater("replay out/latest --out again");
+    assert!(refused.words().contains("`setup` got HTTP 409"), "{refused}");
+
+    let text = std::fs::read_to_string(&manifest).unwrap();
+    let older = text.replace(r#""follows_elections": true"#, r#""follows_elections": false"#);
+    std::fs::write(manifest, older).unwrap();
+    scene.whitewater("replay out/latest --out again").expect(VALID);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_soak_builds_its_system_once() {
+    let Some(scene) = shelf("one-build") else { return };
+    scene.file(
+        "shelf.toml",
+        format!("build = ['sh', '-c', 'echo >>{{system_dir}}/builds']\n{SYSTEM}"),
+    );
+    let soak = "soak --system shelf.toml --mode lockstep --seed 1 --runs 1 --rate 30 --shrink 1s --out out";
+    scene.whitewater(&format!("{soak} {API} --option trait=drops-tags")).expect(VIOLATION);
+
+    let failures = std::process::Command::new("find").arg(scene.path("out")).output().unwrap();
+    assert!(String::from_utf8_lossy(&failures.stdout).contains("shrink.log"));
+    assert_eq!(std::fs::read_to_string(scene.path("builds")).unwrap(), "\n");
+}

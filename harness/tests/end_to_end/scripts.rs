@@ -10,12 +10,18 @@ use crate::scene::Scene;
 
 const SECRET: &str = "tok-81c5e0a9d2";
 
+fn has_tools(scene: &Scene) -> bool {
+    ["curl", "jq", "ip", "unshare"].iter().all(|it| allows_with(scene, "traced-programs", Some(it)))
+}
+
+/// The exit code of a script that does not see its failure. A race may leave it unconfirmed.
+pub fn pass_of(script: &str) -> u8 {
+    if script.contains("\nis_confirmed=1\n") { 0 } else { 3 }
+}
+
 /// Records a failure, and returns its script.
 fn export(scene: &Scene, flags: &str, flaw: &str) -> Option<String> {
-    ["curl", "jq", "ip", "unshare"]
-        .iter()
-        .all(|it| allows_with(scene, "traced-programs", Some(it)))
-        .then_some(())?;
+    has_tools(scene).then_some(())?;
     run(scene, flags, flaw, VIOLATION);
     scene.whitewater("export out/latest --format issue --budget 0s --out bug.md").expect(VALID);
     std::fs::read_to_string(scene.path("bug.sh")).unwrap().into()
@@ -41,7 +47,7 @@ fn a_divergence_recurs_only_with_the_faulty_server_and_its_secret() {
     else {
         return;
     };
-    assert!(!script.contains(SECRET));
+    assert!(!script.contains(SECRET) && script.contains("exited with 1 in each of 5 tries"));
 
     expect(&scene, &script, SECRET, 1);
     expect(&scene, &script.replace("drops-tags", "none"), SECRET, 0);
@@ -56,25 +62,23 @@ fn a_divergence_recurs_only_with_the_faulty_server_and_its_secret() {
 
 #[test]
 #[ignore = "second tier"]
-fn a_lost_write_recurs_and_an_impossible_step_prevents_a_pass() {
+fn a_lost_write_recurs_even_without_an_impossible_step() {
     let Some(scene) = shelf("script-replies") else { return };
     let flags = format!("lost.toml {REGISTER} --option victim=all");
     let steps = "op = [{ client = 0, at = '0s', f = 'write', key = 'k', value = 7 }, { client = 0, at = '2s', f = 'read', key = 'k' }]
         [[fault]]\nkind = 'kill-all'\nat = '1s'\nfor = '100ms'\n";
 
-    for (more, fixed) in
-        [("", 0), ("[[fault]]\nkind = 'clock-jump'\nat = '500ms'\nfor = '100ms'", 3)]
-    {
+    for more in ["", "[[fault]]\nkind = 'clock-jump'\nat = '500ms'\nfor = '100ms'"] {
         scene.file("lost.toml", format!("disk = 'real'\n{steps}{more}"));
         let Some(script) = export(&scene, &flags, "forgets") else { return };
         let page = std::fs::read_to_string(scene.path("bug.md")).unwrap();
         assert_eq!(
             [script.contains("CANNOT BE DONE"), page.contains("cannot be done")],
-            [fixed == 3; 2]
+            [!more.is_empty(); 2]
         );
 
         expect(&scene, &script, "", 1);
-        expect(&scene, &script.replace("forgets", "none"), "", fixed);
+        expect(&scene, &script.replace("forgets", "none"), "", 0);
     }
 }
 
@@ -113,24 +117,54 @@ fn concurrent_requests_overlap_and_get_the_variables_of_the_client() {
     let Some(script) = export(&scene, &flags, "wavers-after-a-race") else { return };
     assert!(std::fs::read_to_string(scene.path("bug.md")).unwrap().contains("ROUTE=tag"));
     expect(&scene, &script, "", 1);
-    expect(&scene, &script.replace("wavers-after-a-race", "none"), "", 3);
+    expect(&scene, &script.replace("wavers-after-a-race", "none"), "", pass_of(&script));
 }
 
 #[test]
 #[ignore = "second tier"]
-fn an_overlap_that_the_finding_does_not_cite_prevents_a_pass() {
-    let Some(scene) = shelf("script-overlap") else { return };
+fn only_an_unchanged_run_of_this_machine_is_run_and_only_then_may_it_pass() {
+    let Some(scene) = shelf("script-foreign") else { return };
     let steps = "disk = 'real'
-        op = [{ client = 0, at = '0s', f = 'read', key = 'a' }, { client = 1, at = '0s', f = 'read', key = 'a' },
-        { client = 0, at = '500ms', f = 'write', key = 'k', value = 7 }, { client = 0, at = '2s', f = 'read', key = 'k' }]
-        fault = [{ kind = 'kill-all', at = '1s', for = '100ms' }]";
-    scene.file("lost.toml", steps);
-
-    let flags = format!("lost.toml {REGISTER} --option victim=all");
+        op = [{ client = 0, at = '0s', f = 'write', key = 'k', value = 7 }, { client = 0, at = '1s', f = 'read', key = 'k' }]
+        fault = [{ kind = 'kill-all', at = '500ms', for = '100ms' }]";
+    let flags = format!("{} {REGISTER} --option victim=all", scene.file("lost.toml", steps));
     let Some(script) = export(&scene, &flags, "forgets") else { return };
-    assert!(!script.contains("CANNOT BE DONE"), "{script}");
-    expect(&scene, &script, "", 1);
+    assert_eq!(pass_of(&script), 0, "{script}");
+
+    let elsewhere = tempfile::tempdir().unwrap();
+    let (starts, marker) =
+        (scene.only_run("out").join("starts.jsonl"), elsewhere.path().join("ran"));
+    let init = format!(r#""init":[["touch","{}"]]"#, marker.display());
+    let text = std::fs::read_to_string(&starts).unwrap();
+    std::fs::write(starts, text.replace(r#""init":[]"#, &init)).unwrap();
+    scene.whitewater("export out/latest --format issue --budget 0s --out bug.md").expect(VALID);
+
+    let [page, script] =
+        ["bug.md", "bug.sh"].map(|it| std::fs::read_to_string(scene.path(it)).unwrap());
+    assert!(page.contains("It is unconfirmed") && !marker.exists(), "{page}");
     expect(&scene, &script.replace("forgets", "none"), "", 3);
+    assert!(marker.exists());
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_hang_shrinks_to_one_node_and_its_script_ends_with_a_probe() {
+    let Some(scene) = shelf("script-hang") else { return };
+    if !has_tools(&scene) {
+        return;
+    }
+    run(
+        &scene,
+        &format!("{REGISTER} --option victim=all --recovery-limit 10s"),
+        "deadlock",
+        VIOLATION,
+    );
+
+    let shrunk = scene.whitewater("shrink out/latest --budget 40s --out small.toml --format json");
+    assert_eq!(shrunk.expect(VALID).json()["nodes"], 1);
+    let script = std::fs::read_to_string(scene.path("small.issue.sh")).unwrap();
+    assert!(script.contains("send outage"), "{script}");
+    expect(&scene, &script.replace("deadlock", "none"), "", 0);
 }
 
 #[test]

@@ -49,6 +49,10 @@ pub fn suggests_secret(name: &str) -> bool {
 }
 
 impl Start {
+    pub fn path(run: &RunDir) -> PathBuf {
+        run.path().join(FILE)
+    }
+
     /// Its commands in the order of a shell script, each with the operator that ends it.
     pub fn commands(&self) -> impl Iterator<Item = (&Vec<String>, &'static str)> {
         let others = self.processes.iter().map(|it| (it, " &"));
@@ -86,7 +90,7 @@ impl Start {
     /// # Errors
     /// The file cannot be written.
     pub fn append_to(&self, run: &RunDir) -> Result<(), Error> {
-        let path = run.path().join(FILE);
+        let path = Start::path(run);
         let line = serde_json::to_string(self).unwrap_or_default() + "\n";
         let file = std::fs::File::options().append(true).create(true).open(&path);
         let written = file.and_then(|mut it| it.write_all(line.as_bytes()));
@@ -95,7 +99,7 @@ impl Start {
 
     /// The starts of a run, in order. Old runs have none.
     pub fn all(run: &RunDir) -> Result<Vec<Start>, String> {
-        let path = run.path().join(FILE);
+        let path = Start::path(run);
         if !path.exists() {
             return Ok(Vec::new());
         }

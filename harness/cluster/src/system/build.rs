@@ -32,6 +32,18 @@ pub fn force_rebuilds() {
     REBUILD.store(true, Ordering::Relaxed);
 }
 
+static IS_BUILT: AtomicBool = AtomicBool::new(false);
+
+/// Makes this process skip all builds, because its parent has made them. Even a build that changes
+/// nothing may touch the files of runs in progress, which their packs would then omit.
+pub fn assume_built() {
+    IS_BUILT.store(true, Ordering::Relaxed);
+}
+
+fn is_built(places: &Places) -> bool {
+    places.relocation.pack.is_some() || IS_BUILT.load(Ordering::Relaxed)
+}
+
 /// Runs the system's `build` command, if any, and reports progress to `watch`. The command is
 /// skipped if `builds` is up to date, or if it needs the harness's source tree and there is none;
 /// the program must then exist already.
@@ -40,10 +52,7 @@ pub fn force_rebuilds() {
 /// The command cannot be run, fails, or exceeds `build_limit`. The error quotes its stderr.
 pub fn build(system: &System, places: &Places, watch: Watch) -> Result<(), SystemError> {
     let needs_source = system.build.iter().any(|part| part.contains("{source_dir}"));
-    if system.build.is_empty()
-        || places.relocation.pack.is_some()
-        || (needs_source && !places.has_source())
-    {
+    if system.build.is_empty() || is_built(places) || (needs_source && !places.has_source()) {
         return Ok(());
     }
     if !system.builds.is_empty() {
@@ -60,7 +69,7 @@ pub fn build(system: &System, places: &Places, watch: Watch) -> Result<(), Syste
 pub fn build_decoder(system: &System, places: &Places, watch: Watch) -> Result<(), SystemError> {
     let Some(decoder) = &system.observer.decoder else { return Ok(()) };
     places.fill_all(&decoder.command)?;
-    match decoder.build.is_empty() || places.relocation.pack.is_some() {
+    match decoder.build.is_empty() || is_built(places) {
         true => Ok(()),
         false => run(system, places, &places.fill_all(&decoder.build)?, None, watch),
     }
@@ -71,11 +80,7 @@ pub fn build_decoder(system: &System, places: &Places, watch: Watch) -> Result<(
 /// # Errors
 /// As for [`build`].
 pub fn build_client(system: &System, places: &Places, watch: Watch) -> Result<(), SystemError> {
-    match system
-        .client
-        .as_ref()
-        .filter(|client| !client.build.is_empty() && places.relocation.pack.is_none())
-    {
+    match system.client.as_ref().filter(|client| !client.build.is_empty() && !is_built(places)) {
         Some(client) => run(system, places, &places.fill_all(&client.build)?, None, watch),
         None => Ok(()),
     }

@@ -122,6 +122,14 @@ pub fn is_compose(path: &Path) -> bool {
     path.extension().is_some_and(|it| it == "yml" || it == "yaml")
 }
 
+/// The keys of a system file, or those that a Compose project states. Nothing is built or opened.
+pub fn keys_of(path: &Path) -> Option<toml::Value> {
+    match is_compose(path) {
+        true => super::compose::stated_keys(path),
+        false => std::fs::read_to_string(path).ok()?.parse().ok().map(toml::Value::Table),
+    }
+}
+
 impl System {
     /// Loads a Compose file as a system. With `needs_workload`, a service may become the workload.
     pub(super) fn of_compose(path: &Path, needs_workload: bool) -> Result<System, SystemError> {

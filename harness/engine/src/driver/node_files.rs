@@ -286,7 +286,15 @@ impl Launcher {
         }
         env.extend(self.system.scenario_env.clone());
 
-        let (address, command) = (config.client_addr.clone(), argv.clone());
+        // Without a port `client`, the address has a default that no service listens on.
+        let exposed = self.container(node).and_then(|(_, it)| it.tcp_ports.first());
+        let exposed = exposed.filter(|_| self.system.ports.number(Ports::CLIENT).is_none());
+        let address = match config.client_addr.rsplit_once(':').zip(exposed) {
+            Some(((ip, _), port)) => format!("{ip}:{port}"),
+            None => config.client_addr.clone(),
+        };
+
+        let command = argv.clone();
         let init = spec.init.iter().map(|it| places.fill_all(it)).collect::<Result<_, _>>()?;
         let supervised = self.supervision(&spec, Vec::new(), &places, |argv| argv)?.processes;
         let processes = supervised.into_iter().skip(1).map(command_line).collect();

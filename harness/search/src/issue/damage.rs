@@ -106,9 +106,29 @@ pub fn headline(check: &str, reason: &str) -> String {
     }
 }
 
+/// The [`headline`], or as many of its leading clauses as fit. Only a single clause is cut short.
+pub fn title(check: &str, reason: &str, chars_max: usize) -> String {
+    let whole = headline(check, reason);
+    let ends = [": ", "; ", ", ", " ("].into_iter().flat_map(|it| whole.match_indices(it));
+    let clauses = ends.map(|(at, _)| &whole[..at]).chain([&*whole]);
+
+    let is_balanced =
+        |it: &&str| it.matches(['(', '[', '{']).count() == it.matches([')', ']', '}']).count();
+    let fitting = clauses.filter(|it| it.chars().count() <= chars_max);
+    let longest = fitting.filter(|it| *it == whole || is_balanced(it)).max_by_key(|it| it.len());
+    longest.map_or_else(|| cluster::words::truncate(&whole, chars_max), str::to_owned)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_title_ends_with_a_whole_clause() {
+        let reason = "n1 has [1, 2], but n2 has [1, 2, 3, 4]. More.";
+        assert_eq!(title("other", reason, 40), "n1 has [1, 2], but n2 has [1, 2, 3, 4]");
+        assert_eq!(title("other", reason, 35), "n1 has [1, 2]");
+    }
 
     #[test]
     fn a_headline_names_the_damage_in_place_of_the_anomaly() {

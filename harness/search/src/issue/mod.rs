@@ -13,6 +13,7 @@ mod step;
 mod steps;
 pub mod trials;
 
+pub use script::confirmation::TIME_LIMIT as SCRIPT_TIME_LIMIT;
 pub use steps::{OF_ALL_NODES, fault_name};
 
 use std::collections::BTreeMap;
@@ -28,6 +29,7 @@ use judge::causes::{causes, findings};
 use judge::finding::Finding;
 use judge::signature::Signature;
 use judge::{KNOWN_BUGS, LIVENESS, REPLICAS};
+use report::outline::Outline;
 use results::evidence::Evidence;
 use results::marks::RunTimes;
 use results::timeline::Subject;
@@ -90,11 +92,8 @@ impl Issue {
             .filter(|it| *it != NO_FAULT)
             .map(|it| format!(", after {it}"))
             .unwrap_or_default();
-        let title = format!(
-            "{}: {}{after}",
-            setup::product(run, &manifest),
-            truncate(&damage::headline(&check.name, reason), TITLE_CHARS)
-        );
+        let headline = damage::title(&check.name, reason, TITLE_CHARS);
+        let title = format!("{}: {headline}{after}", setup::product(run, &manifest));
 
         let mut head = format!(
             "# {}\n\nThe fault-injection tool whitewater found this. The steps below do not need it.\n",
@@ -103,7 +102,14 @@ impl Issue {
         if check.outside_model {
             head += "\nThe steps include faults that the product is not said to tolerate.\n";
         }
-        let mut text = setup::section(run, &manifest);
+        let (secrets, outline) = (Secrets::of_run(run), Outline::of(run, &manifest, check));
+        let mask = secrets.mask();
+        let diagram = report::mermaid::lines(&outline, &|it| mask.text(it));
+        let mut text = String::new();
+        if !diagram.is_empty() {
+            let _ = write!(text, "\n{}", block("mermaid", &diagram));
+        }
+        text += &setup::section(run, &manifest);
 
         // If only traces or logs show the violation, the steps go on to what clients saw of it.
         let mut seen = causes(verdict)
@@ -183,7 +189,6 @@ impl Issue {
         let finding = finding.unwrap_or_else(|| {
             Finding::of_json(&check.name, check.name.as_str().into(), reason, ().into())
         });
-        let secrets = Secrets::of_run(run);
         let case = Case {
             run,
             manifest: &manifest,
@@ -202,7 +207,7 @@ impl Issue {
         }
 
         // The tracer mounts each node's working directory there.
-        let text = text.replace(NODE_FOLDER, ".");
+        let text = setup::without_cache(&text.replace(NODE_FOLDER, "."));
         Ok(Issue {
             head,
             text,
@@ -217,8 +222,9 @@ impl Issue {
     pub fn page(&self, trials: &Trials, scenario: &Settings, script: Option<&Path>) -> String {
         let script = script.and_then(Path::file_name).map(|it| {
             format!(
-                "\nThe script {} starts the servers, and takes these steps.\n",
-                code(&it.to_string_lossy())
+                "\nThe script {} starts the servers, and takes these steps. {}\n",
+                code(&it.to_string_lossy()),
+                escaped(&self.script.status())
             )
         });
         let toml = scenario.to_toml_for(&[], &crate::run::resolve);

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use cluster::host::shell::quoted;
-use cluster::manifest::{Bundle, Manifest, Start};
+use cluster::manifest::{Bundle, Input, Manifest, Start};
 use cluster::system::without_version;
 use cluster::words::markdown::{block, code, escaped};
 use cluster::words::{plural, truncate};
@@ -14,6 +14,9 @@ use results::marks::RunTimes;
 use super::list;
 
 const FILE_CHARS: usize = 4_000;
+/// Where a node sees the builds and the files of a built-in system.
+pub(super) const CACHED: &str = r#"[^\s'"=`]*/\.cache/(?:whitewater/)?[\w.+-]+/"#;
+const BUILD: &str = "/tmp/build";
 
 /// The product's name and version.
 pub(super) fn product(run: &RunDir, manifest: &Manifest) -> String {
@@ -153,10 +156,19 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest) -> String {
     text
 }
 
+/// Puts a directory of the reader's in place of the one in which the run had its build.
+pub(super) fn without_cache(text: &str) -> String {
+    let cached = regex_lite::Regex::new(CACHED).expect("a constant");
+    let root = format!("{}/", cluster::system::cache::root().display());
+    let text = text.replace(&root, "/.cache/").replace("{cache_dir}", BUILD);
+    cached.replace_all(&text, format!("{BUILD}/")).into_owned()
+}
+
 /// A file that the system file refers to.
 pub struct UserFile {
     /// Relative to its bundle.
     pub path: String,
+    /// That of a directory ends with a slash.
     pub original: String,
     /// `None` if the run has no copy.
     pub text: Option<String>,
@@ -170,13 +182,16 @@ pub fn user_files(run: &RunDir, manifest: &Manifest, text: &str) -> Vec<UserFile
         let copies = run.path().join(Bundle::directory(at));
         rest.extend(bundle.files.iter().skip(1).map(|it| UserFile {
             path: it.path.clone(),
-            original: Path::new(&bundle.root).join(&it.path).display().to_string(),
+            original: Path::new(&bundle.root).join(&it.path).display().to_string()
+                + if it.omitted.as_deref() == Some(Input::IRREGULAR) { "/" } else { "" },
             text: std::fs::read_to_string(copies.join(&it.path)).ok(),
         }));
     }
 
     let names = |text: &str, file: &UserFile| {
-        file.path.rsplit('/').next().is_some_and(|it| text.contains(it))
+        let name = file.path.rsplit('/').next().unwrap_or_default();
+        text.match_indices(name)
+            .any(|(at, _)| !text[at + name.len()..].starts_with(char::is_alphanumeric))
     };
     let (mut named, mut next) = (Vec::from_iter(rest.extract_if(.., |it| names(text, it))), 0);
     while let Some(file) = named.get(next) {

@@ -37,10 +37,7 @@ impl Client {
             .path()
             .join(cluster::manifest::Bundle::directory(at))
             .join(&bundle.files.first()?.path);
-        // A Compose project has these tables in the file beside it.
-        let parse = |path| std::fs::read_to_string(path).ok()?.parse().ok();
-        let system: toml::Table =
-            parse(copy.clone()).or_else(|| parse(copy.with_file_name("whitewater.toml")))?;
+        let system = cluster::system::keys_of(&copy)?;
 
         let declared = system.get("options").and_then(toml::Value::as_table).into_iter().flatten();
         let options = declared.map(|(name, option)| {
@@ -58,7 +55,7 @@ impl Client {
 
         Some(Client {
             options: options.collect(),
-            table: toml::Value::Table(system),
+            table: system,
             starts: Start::all(run).unwrap_or_default(),
             directory: bundle.files[0]
                 .path

@@ -1,7 +1,7 @@
 //! The section "Steps" of a bug report: the requests, faults and restarts up to the finding, and in
 //! parentheses what the product did by itself.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use cluster::manifest::{DifferingField, Divergence, Manifest, Start};
@@ -40,12 +40,21 @@ pub(super) fn gather(
     check: &Check,
     limit: usize,
 ) -> Steps {
-    let (scope, has_sql) = (Scope::of(run, manifest, subject), manifest.internal.has_sql);
+    let probe = probe(run, manifest, subject, check);
+    let mut subject = subject.clone();
+    if let Some(probe) = &probe {
+        subject.time = subject.time.max(probe.time());
+        subject.cited.push(probe.clone());
+    }
+    let is_of_probe = |call: &ApiCall| probe.as_ref().is_some_and(|it| is_part(call, it));
+
+    let (scope, has_sql) = (Scope::of(run, manifest, &subject), manifest.internal.has_sql);
     let (subject, reason) = (&scope.subject, &check.reason);
     let Operations { shown: ops, omitted } = operations(run, manifest, &scope, limit);
     let mut tool = ApiCalls::read(run, |call| match call.is_operator {
         true => !call.is_read_only && call.time <= as_read(subject.time),
         false if has_sql => false,
+        false if is_of_probe(call) => true,
         // A write's own lookups explain nothing, unless that write shows the failure.
         false => ops.iter().any(|op| {
             is_part(call, op)
@@ -57,7 +66,7 @@ pub(super) fn gather(
     // A refused request is repeated, often at every node.
     let mut refusals = BTreeSet::new();
     calls.retain(|it| match it.results.first() {
-        Some((_, Err(error))) => {
+        Some((_, Err(error))) if !is_of_probe(it) => {
             refusals.insert(format!("{} {} {error}", it.name, it.request))
                 || !it.is_operator && it.time < manifest.times.healed_at.unwrap_or(u64::MAX)
         }
@@ -96,6 +105,35 @@ pub(super) fn gather(
     }
     steps.sort_by_key(|it| it.time);
     Steps { all: steps, ops, omitted, tool }
+}
+
+/// If the finding is an outage that cites no request after the last heal: the first of the requests
+/// that then kept failing until the end. The workload `api` and SQL have probes of their own.
+fn probe(run: &RunDir, manifest: &Manifest, subject: &Subject, check: &Check) -> Option<Op> {
+    let healed = manifest.times.healed_at?;
+    let has_own = manifest.internal.states.is_some() || manifest.internal.has_sql;
+    if check.name != judge::LIVENESS
+        || has_own
+        || subject.cited.iter().any(|it| it.time() >= healed)
+    {
+        return None;
+    }
+
+    // By type and node. A success ends the series.
+    let mut series = BTreeMap::new();
+    for op in Op::all(run).filter(|it| it.time() >= healed) {
+        let was_answered = op.completed["type"] == "ok"
+            || op.completed["error"].as_str().is_some_and(cluster::manifest::is_observation);
+        let kind = (op.invoked["f"].to_string(), op.node().map(str::to_owned));
+        if was_answered {
+            series.remove(&kind);
+        } else {
+            series.entry(kind).or_insert(op);
+        }
+    }
+
+    let is_elsewhere = |op: &Op| !subject.nodes.iter().any(|it| Some(it.as_str()) == op.node());
+    series.into_values().min_by_key(|it| (is_elsewhere(it), it.time()))
 }
 
 pub(super) fn section(

@@ -155,6 +155,9 @@ impl Prepared {
             matches!(&result, RunResult::Judged(it) if it.verdict == Overall::Violation);
         // No verdict depends on the listing, and `export` says if it is missing.
         let _ = drawn.record_files(&run_dir, &repeatable.used, epoch_ns, has_failed);
+        if has_failed {
+            drawn.record_provenance(&run_dir);
+        }
 
         let is_valid = matches!(&result, RunResult::Judged(it) if it.verdict == Overall::Valid);
         tidy_containers(&run_dir, &drawn.nodes(), is_valid);

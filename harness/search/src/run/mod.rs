@@ -27,6 +27,7 @@ pub mod page;
 mod plan;
 mod prepared;
 mod profile;
+mod provenance;
 mod recorded;
 mod same_image;
 mod service_names;
@@ -46,6 +47,7 @@ pub use hooks::Hooks;
 pub use identity::FileStamps;
 pub use prepared::Prepared;
 pub use profile::{is_scripted, overlaid};
+pub use provenance::Provenance;
 pub use setup::begins_ns;
 
 /// The scenario or its system is invalid; exit code 2.

@@ -16,6 +16,7 @@ use results::{Error, RunDir, Settings, Span};
 
 use super::explicit::{Operation, is_fence, operations, timed_faults, with_faults};
 use super::finding_time::workload_end;
+use super::passes::nodes::is_restart;
 use super::passes::time::{GAPS, with_gaps};
 use super::passes::workload::with_micro_operations;
 
@@ -71,6 +72,11 @@ pub fn cuts(
     let before = &timed[..timed.partition_point(|it| it.at.0 <= since_ready(subject.onset))];
     let last = &before[before.len().saturating_sub(LAST_FAULTS)..];
 
+    // The effect of a restart lasts, however many faults follow it.
+    let is_own = |it: &ScriptedFault| it.targets.iter().any(|node| subject.nodes.contains(node));
+    let restart = before.iter().filter(|it| is_restart(it)).max_by_key(|it| is_own(it));
+    let restart = Vec::from_iter(restart.cloned());
+
     let healed = since_ready(manifest.times.healed_at.unwrap_or(u64::MAX));
     let cut = |op: &[ScriptedOp], fault: &[ScriptedFault]| scripted(&scenario, op, fault, healed);
     let mut cuts = vec![
@@ -78,6 +84,8 @@ pub fn cuts(
         hurried(at_once(&cut(&cited, &[]), subject)),
         hurried(cut(&near, &[])),
         hurried(cut(&touching, &[])),
+        hurried(cut(&cited, &restart)),
+        hurried(cut(&touching, &restart)),
         hurried(cut(&near, last)),
         cut(&cited, &scenario.fault),
         cut(&first, &scenario.fault),

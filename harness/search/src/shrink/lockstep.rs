@@ -19,6 +19,7 @@ use results::{RunDir, RunVerdict, Settings, Span};
 use super::finding_time::{episodes_until, finding_time, truncate_after, workload_end};
 use super::job::{BUDGET, Job, RecordedRun, Stopwatch};
 use super::outcome::{Confirmation, Shrunk, checkpoint, confirm_once};
+use super::passes::nodes::on_one_node;
 use super::passes::reduce;
 use super::seed_search::{self, SmallRunSearch, first_failing_seed};
 use super::shrinker::{Oracle, Progress, Shrinker};
@@ -42,6 +43,8 @@ const SEARCH_MAX: Duration = Duration::from_mins(1);
 /// The number of seeds to try with the recorded faults of a real-time run, before falling back to
 /// random faults.
 const RECORDED_FAULT_SEEDS: u64 = 24;
+/// The first candidates of a hang that are tried on one node.
+const ALONE_MAX: usize = 6;
 /// Runs that check that the result fails every time.
 const CONFIRMATIONS: u32 = 3;
 /// The share of the budget at which the first of them is cut short.
@@ -292,7 +295,9 @@ fn minimise(job: &Job<'_>, clock: &Clock<'_>, start: Start) -> Reduced {
         .with_oracle(Oracle::Deterministic { seeds: if is_traced { TRACED_SEEDS } else { 1 } })
         .on_progress(&*display)
         .on_accept(&save);
-    shrinker.runs_alone = job.prepared.runs_alone();
+    // A cluster that is too small to serve does not get stuck in the same function.
+    shrinker.runs_alone =
+        job.prepared.runs_alone() || original.as_ref().is_some_and(judge::is_located_hang);
 
     let phase = &Job { launcher, ..*job };
     // A shrunk run often still fails when its operations are scripted, even if the original run did
@@ -588,7 +593,7 @@ fn start_from_run(
         update!(Settings { recovery_limit: seed_search::recovery_limit(one, check), ..one.clone() })
     };
     let short = full.iter().filter(|_| !is_traced).map(with_short_recovery);
-    let candidates: Vec<Settings> = short.chain(full.iter().cloned()).collect();
+    let mut candidates: Vec<Settings> = short.chain(full.iter().cloned()).collect();
 
     let is_over = || job.is_over(job.budget() / RESERVE_DIVISOR) || (job.launcher.should_stop)();
     // A user who names only a check accepts any of its failures.
@@ -596,6 +601,13 @@ fn start_from_run(
     // An older version may have given the finding a coarser signature.
     let is_current = !manifest.quirks().no_silences;
     let mut original = violated.filter(|_| is_traced && is_current && !accepts_any).cloned();
+    let is_hang = original.as_ref().is_some_and(judge::is_located_hang);
+    if is_hang && job.prepared.runs_alone() {
+        // A single node is much cheaper to wait for, and a lock is local to it.
+        let alone = Vec::from_iter(candidates.iter().filter_map(on_one_node).take(ALONE_MAX));
+        candidates.splice(..0, alone);
+    }
+
     let launcher = Launcher { should_stop: &is_over, original: original.as_ref(), ..job.launcher };
     let shrinker = Shrinker::new(&launcher, check, job.workers(), &is_over).on_progress(show);
     shrinker.report("cutting around the finding", &explicit::of_run(run, manifest).map_err(text)?);
@@ -605,6 +617,11 @@ fn start_from_run(
         None if is_over() && !(job.is_interrupted)() => full[full.len() - 1].clone(),
         None if is_over() => {
             return Err(format!("stopped before the violation of {check} was reproduced"));
+        }
+        // The thread gets stuck late, so candidates must wait for a verdict.
+        None if is_hang => {
+            let (scenario, check) = (full[full.len() - 1].clone(), check.clone());
+            return Ok(Start { scenario, check, small_runs: None, original: None });
         }
         None => {
             return Err(format!(

@@ -22,7 +22,7 @@ use crate::findings::steps_before;
 use crate::issue::trials::Trials;
 use crate::issue::{self, Issue};
 use crate::launcher::{Launcher, shows_failure};
-use crate::run::RunResult;
+use crate::run::{Provenance, RunResult};
 
 /// An outline also shows the scripted operations, if there are at most this many.
 const OPERATIONS_SHOWN: usize = 50;
@@ -171,17 +171,27 @@ impl Shrunk {
             ));
         }
 
-        if let Some(issue) = &self.confirmation.issue {
-            self.script = issue.script.write_beside(&issue::beside(&self.path))?;
-            let page = issue.page(
-                &self.trials,
-                &update!(Settings { mark: None, expect: None, ..self.scenario.clone() }),
-                self.script.as_deref(),
-            );
-            let page = originals::restore(page, &self.scenario, &job.prepared.build());
-            results::write_atomically(&issue::beside(&self.path), page.as_bytes())?;
+        // Confirming the script may take minutes, and the report is useful without that.
+        self.save_issue(job)?;
+        if let (Some(issue), Some(_)) = (&mut self.confirmation.issue, &self.script) {
+            if job.target.run.as_ref().is_some_and(|it| Provenance::of(&it.run).is_none()) {
+                issue.script.distrust();
+            }
+            issue.script.confirm(job.frontend, job.is_interrupted);
+            self.save_issue(job)?;
         }
         Ok(self)
+    }
+
+    fn save_issue(&mut self, job: &Job<'_>) -> Result<(), results::Error> {
+        let Some(issue) = &self.confirmation.issue else { return Ok(()) };
+        let path = issue::beside(&self.path);
+        self.script = issue.script.write_beside(&path)?;
+
+        let scenario = update!(Settings { mark: None, expect: None, ..self.scenario.clone() });
+        let page = issue.page(&self.trials, &scenario, self.script.as_deref());
+        let page = originals::restore(page, &self.scenario, &job.prepared.build());
+        results::write_atomically(&path, page.as_bytes())
     }
 }
 

@@ -91,7 +91,7 @@ pub struct Shrinker<'a> {
     pub workers: usize,
     /// Numeric node options that may be lowered.
     pub numeric_options: Vec<String>,
-    /// Whether a single node of the system can serve.
+    /// Whether to try a single node.
     pub runs_alone: bool,
     /// True once the budget is spent or the user has interrupted.
     should_stop: &'a (dyn Fn() -> bool + Sync),

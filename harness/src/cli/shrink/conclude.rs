@@ -126,7 +126,10 @@ fn describe(page: &mut Page, shrunk: &Shrunk, size: &str, how_often: &str) {
     if confirmation.issue.is_some() {
         page.item(0, (BOLD, "issue"), TEXT_AT, &shown(issue::beside(path)));
     }
-    shrunk.script.iter().for_each(|it| page.item(0, (BOLD, "script"), TEXT_AT, &shown(it)));
+    if let (Some(path), Some(issue)) = (&shrunk.script, &confirmation.issue) {
+        page.item(0, (BOLD, "script"), TEXT_AT, &shown(path));
+        page.paragraph(TEXT_AT, &issue.script.status());
+    }
     let path = shown(path);
     page.item(0, (BOLD, "scenario"), TEXT_AT, &path);
 

@@ -56,6 +56,9 @@ pub struct Arguments {
     /// For soaks: count --budget in CPU time, and end within this time.
     #[arg(long, hide = true, requires = "budget")]
     within: Option<Span>,
+    /// For soaks: the system is built, and other runs are using its files.
+    #[arg(long, hide = true)]
+    built: bool,
     /// Parallel runs [default: the number of CPUs; in real time, based on measured load].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
     jobs: Option<u32>,
@@ -98,6 +101,7 @@ pub fn found_run(
         seed: SEEDS.parse()?,
         budget: Some(budget),
         within: None,
+        built: false,
         jobs,
         out: None,
         mark: None,
@@ -144,6 +148,9 @@ fn shrink(
         output::print_note(&note);
     }
 
+    if arguments.built {
+        cluster::system::assume_built();
+    }
     let mut prepared = Terminal.prepare(target.scenario.clone())?;
     if let Some(RecordedRun { manifest, .. }) = &target.run {
         prepared = prepared.with_draws_of(manifest);

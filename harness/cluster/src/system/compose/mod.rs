@@ -84,9 +84,8 @@ pub fn translate(path: &Path, environment: &Environment<'_>) -> Result<Translati
     let located = |error: String| printable(&format!("{}:{error}", path.display()));
     let (mut top, order) = yaml::parse(&project::read(path)?).map_err(located)?;
     let mut project = Project::default();
-    let body = project.open(path, &mut top, variable).and_then(|env| {
+    let body = project.open_expanded(path, &mut top, variable).and_then(|env| {
         let get = |name: &str| env.get(name).cloned().or_else(|| variable(name));
-        map_strings(&mut top, &mut |text| project.interpolator.expand(text, &get, 0))?;
         let mut extra = project.settings(&top)?;
         let mut all = project.services(&top, &mut extra, &get)?;
         all.sort_by_key(|it| order.iter().take_while(|name| **name != it.name).count());
@@ -123,6 +122,21 @@ pub fn translated(path: &Path) -> Option<String> {
     translate(path, &environment).ok().map(|it| it.text)
 }
 
+/// The keys of the translation that the project itself states, in `x-whitewater` or [`SIDE_FILE`].
+/// They need none of the services' files, which a run's copy of the project may lack.
+pub fn stated_keys(path: &Path) -> Option<toml::Value> {
+    let read = |variable: Lookup| {
+        let (mut top, _) = yaml::parse(&project::read(path).ok()?).ok()?;
+        let mut project = Project::default();
+        project.open_expanded(path, &mut top, variable).ok()?;
+        toml::Value::try_from(project.settings(&top).ok()?).ok()
+    };
+
+    // The project may require a variable that only its own host has.
+    let own = |name: &str| std::env::var(name).ok();
+    read(&own).or_else(|| read(&|name| own(name).or(Some(format!("${name}")))))
+}
+
 /// The variables of a text that may be an environment file. Malformed lines are skipped.
 pub fn env_file(text: &str) -> Env {
     let (mut interpolator, mut env) = (syntax::Interpolator::default(), Env::new());
@@ -146,6 +160,14 @@ fn printable(text: &str) -> String {
 }
 
 impl Project {
+    /// Like [`Project::open`], and expands the variables in all strings.
+    fn open_expanded(&mut self, path: &Path, top: &mut Json, variable: Lookup) -> Result<Env> {
+        let env = self.open(path, top, variable)?;
+        let get = |name: &str| env.get(name).cloned().or_else(|| variable(name));
+        map_strings(top, &mut |text| self.interpolator.expand(text, &get, 0))?;
+        Ok(env)
+    }
+
     /// Determines the project's directory and name. Returns the variables that take precedence over
     /// the process environment.
     fn open(&mut self, path: &Path, top: &mut Json, variable: Lookup) -> Result<Env> {

@@ -296,3 +296,12 @@ fn the_example_of_the_guide_loads() {
     let system = crate::system::System::parse(&translation.text, "the example").unwrap();
     assert!(system.command_lines().is_some());
 }
+
+#[test]
+fn the_stated_keys_need_neither_the_files_nor_the_variables_of_services() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("compose.yml");
+    let text = "services: {a: {image: '${ABSENT_IMAGE:?}', env_file: absent}}\nx-whitewater: {alarms: [x]}";
+    std::fs::write(&path, text).unwrap();
+    assert_eq!(super::stated_keys(&path).unwrap()["alarms"][0].as_str(), Some("x"));
+}

@@ -137,6 +137,19 @@ fn place(stack: &Stack) -> String {
     format!("in {}", stack.frames.first().map(short_name).unwrap_or_default())
 }
 
+/// Whether a finding is a hang that is named by a stack.
+pub fn is_located_hang(finding: &Finding) -> bool {
+    finding.check.name == LIVENESS && finding.signature.cause().contains("(in ")
+}
+
+/// Whether a run ended with a thread that is stuck where one of this hang was, whatever its verdict.
+pub fn is_stuck_alike(hang: &Finding, manifest: &Manifest) -> bool {
+    let stacks = manifest.internal.stacks.iter().filter(|it| !it.frames.is_empty());
+    stacks.map(|it| format!("({})", place(it))).any(|place| {
+        [&hang.signature].into_iter().chain(&hang.aliases).any(|it| it.cause().ends_with(&place))
+    })
+}
+
 /// Says where a run that was stopped had been computing. In its single sample, a wait proves nothing.
 pub fn explain_stop(manifest: &Manifest, completed: &mut Check) {
     let mut stacks = relevant(manifest, &[]);

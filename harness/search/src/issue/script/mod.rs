@@ -2,10 +2,10 @@
 //!
 //! The script has no checker. It claims a reproduction only if it sees the recorded crash, two
 //! states that stay different, a lasting outage, or the recorded replies to every write and every
-//! cited read. It passes only if it could take all steps.
+//! cited read. It passes only after its [`confirmation`].
 
+pub mod confirmation;
 mod faults;
-mod race;
 mod requests;
 mod servers;
 mod sql;
@@ -28,6 +28,9 @@ use serde_json::json;
 use super::shell::{Client, NODE_VARIABLES};
 use super::step::{Act, Step, Steps};
 use super::steps::as_read;
+use crate::frontend::Frontend;
+use crate::run::Provenance;
+use confirmation::{Confirmation, TRIES};
 use faults::Nemesis;
 use requests::{Request, Requests, Role, Symptom, assignment, steps_of};
 use servers::Cluster;
@@ -39,7 +42,11 @@ const OWN_FENCE: u64 = FIRST_FENCE + 90_000;
 const PAUSE_MAX_MS: u64 = 60_000;
 const PATIENCE_MIN_S: u64 = 20;
 const TITLE_CHARS: usize = 300;
-const RACE: &str = "the exact timing of overlapping requests";
+/// Why a script may not be run without asking.
+pub const FOREIGN: &str =
+    "the run was not recorded by this user on this machine, from files of their own";
+const NOT_RUN: &str =
+    "whitewater has not run it, which `whitewater export RUN --format issue --out bug.md` does";
 /// It also tells a script from a user's own file.
 const USAGE: &str = "\
 # whitewater wrote this script, which does not need it. It needs Linux with user namespaces, bash 5,
@@ -48,12 +55,22 @@ const USAGE: &str = "\
 # Leaders and timing vary, so it tries up to five times, or as often as the variable TRIES says.
 ";
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Script {
     /// `None` unless the requests are commands.
-    pub text: Option<String>,
+    code: Option<Code>,
     /// The steps that cannot be done by hand.
     pub obstacles: BTreeSet<String>,
+    /// Why it may not exit with 0; `None` once it is confirmed.
+    unconfirmed: Option<String>,
+    confirmation: Option<Confirmation>,
+}
+
+#[derive(Debug)]
+struct Code {
+    /// The comments at its top.
+    notes: Vec<String>,
+    body: String,
 }
 
 /// What a script is about.
@@ -75,7 +92,7 @@ impl Script {
         let obstacles = BTreeSet::from_iter(steps.all.iter().filter_map(of_step));
         let client = Client::of(case.run, case.manifest);
         let Some(cluster) = Cluster::of(case.run, case.manifest) else {
-            return Script { text: None, obstacles };
+            return Script::none(obstacles);
         };
 
         let crash = faults::crash(case.finding, case.manifest);
@@ -96,7 +113,6 @@ impl Script {
             endings: BTreeMap::new(),
             mask: case.secrets.mask(),
             commands: 0,
-            cited_until: 0,
             has_concurrency: false,
             sql_probe: None,
             obstacles: obstacles.clone(),
@@ -109,7 +125,49 @@ impl Script {
         writer.take_steps();
 
         let has_commands = writer.commands > 0 || steps.ops.is_empty() && writer.can_tell;
-        if has_commands { writer.finish() } else { Script { text: None, obstacles } }
+        if has_commands { writer.finish() } else { Script::none(obstacles) }
+    }
+
+    fn none(obstacles: BTreeSet<String>) -> Script {
+        Script { code: None, obstacles, unconfirmed: None, confirmation: None }
+    }
+
+    pub fn exists(&self) -> bool {
+        self.code.is_some()
+    }
+
+    /// Keeps [`Script::confirm`] from running it.
+    pub fn distrust(&mut self) {
+        (self.unconfirmed, self.confirmation) = (Some(FOREIGN.to_owned()), None);
+    }
+
+    /// Runs it on the recorded build, if that is safe.
+    pub fn confirm(&mut self, frontend: &dyn Frontend, should_stop: &(dyn Fn() -> bool + Sync)) {
+        if let (Some(confirmation), Some(text)) = (self.confirmation.take(), self.text()) {
+            frontend.step(&format!("running the script {TRIES} times on the recorded build"));
+            self.unconfirmed = confirmation.run(&text, should_stop).err();
+        }
+    }
+
+    /// The result of that, as a sentence.
+    pub fn status(&self) -> String {
+        match &self.unconfirmed {
+            None => format!("It exited with 1 in each of {TRIES} tries on the recorded build."),
+            Some(why) => format!("It is unconfirmed, so it never exits with 0: {why}."),
+        }
+    }
+
+    fn text(&self) -> Option<String> {
+        let Code { notes, body } = self.code.as_ref()?;
+        let status = cluster::secrets::seen::masked(&self.status());
+        let notes = String::from_iter(notes.iter().chain([&status]).map(|it| {
+            format!("# {}", it.replace(results::is_control, " ")).trim_end().to_owned() + "\n"
+        }));
+
+        let is_confirmed = if self.unconfirmed.is_none() { "1" } else { "" };
+        Some(format!(
+            "#!/usr/bin/env bash\n{notes}{USAGE}# shellcheck disable={QUIET}\nis_confirmed={is_confirmed}\n{body}"
+        ))
     }
 
     /// Writes the script beside a page, unless another kind of file has its name.
@@ -125,7 +183,7 @@ impl Script {
         if is_foreign || path == page {
             return Ok(None);
         }
-        let Some(text) = &self.text else {
+        let Some(text) = self.text() else {
             let _ = std::fs::remove_file(&path);
             return Ok(None);
         };
@@ -191,8 +249,6 @@ struct Writer<'a> {
     commands: usize,
     /// Whether a request began before the previous one had ended.
     has_concurrency: bool,
-    /// When the last of the cited requests so far has ended.
-    cited_until: u64,
     /// Present for the SQL client: a read of its table.
     sql_probe: Option<String>,
     obstacles: BTreeSet<String>,
@@ -305,6 +361,7 @@ impl Writer<'_> {
         self.end_pending(u64::MAX);
         if self.requests.symptom == Symptom::Outage {
             self.fence(OWN_FENCE + 2, Role::Outage, &self.servers());
+            self.probe_sql();
         }
     }
 
@@ -343,16 +400,6 @@ impl Writer<'_> {
             let code = self.code_of(&request) + "\n";
             self.endings.insert((request.until, number), code);
             return;
-        }
-
-        // If the finding rests on overlapping requests, other replies may only mean a missed race.
-        let is_cited = request.role == Role::Evidence
-            || matches!(&step.act, Act::Operation(op) if self.case.subject.cites(op));
-        if is_cited {
-            if step.time < self.cited_until {
-                self.obstacles.insert(RACE.to_owned());
-            }
-            self.cited_until = self.cited_until.max(request.until);
         }
 
         // It may be waiting for the end of a fault.
@@ -469,11 +516,9 @@ impl Writer<'_> {
         }
 
         let (steps, preparation) = self.cluster.prepare(run, manifest, self.requests.client, steps);
-        let partial = if self.obstacles.is_empty() { "" } else { "is_partial=1\n" };
-        let body = function("steps", &format!("{partial}{steps}"))
-            + "\n"
-            + &function("prepare", &preparation);
-        let (body, mut variables) = variables::without_secrets(&body, secrets);
+        let body = function("steps", &steps) + "\n" + &function("prepare", &preparation);
+        let (body, secrets) = variables::without_secrets(&body, secrets);
+        let mut variables = BTreeSet::from_iter(secrets.keys().cloned());
 
         let list = |all: Vec<&str>| all.join(", ");
         let mut notes = vec![self.shown(title), String::new()];
@@ -486,7 +531,7 @@ impl Writer<'_> {
             "No reply or exit shows this failure, so the script only takes the steps.".into()
         }));
         notes.extend(self.has_concurrency.then(|| {
-            "Some requests overlapped, so it never exits with 0. Each try sends them in sequence, and then anew with that overlap.".into()
+            "Some requests overlapped. Each try sends them in sequence, and then anew with that overlap.".into()
         }));
         notes.push(format!(
             "It takes these from the current directory or PATH: {}.",
@@ -501,18 +546,34 @@ impl Writer<'_> {
             (!variables.is_empty())
                 .then(|| format!("Set these variables first: {}.", list(variables.clone()))),
         );
-        let notes = String::from_iter(notes.iter().map(|it| {
-            format!("# {}", it.replace(results::is_control, " ")).trim_end().to_owned() + "\n"
-        }));
 
-        let text = format!(
-            "#!/usr/bin/env bash\n{notes}{USAGE}# shellcheck disable={QUIET}\nsecrets=({})\norders=({})\n\n{body}\n{}{}",
+        let body = format!(
+            "secrets=({})\norders=({})\n\n{body}\n{}{}",
             variables.join(" "),
             if self.has_concurrency { "sequential concurrent" } else { "sequential" },
             if self.sql_probe.is_some() { include_str!("sql.sh") } else { "" },
             include_str!("runtime.sh")
         );
-        Script { text: Some(text), obstacles: self.obstacles }
+
+        let confirmation = match Provenance::of(run) {
+            _ if !self.can_tell => Err("it cannot see the failure"),
+            _ if manifest.has_images() => {
+                Err("whitewater never runs a container's commands on the host")
+            }
+            None => Err(FOREIGN),
+            Some(provenance) => Ok(Confirmation {
+                provenance,
+                needed: self.cluster.needed,
+                variables: secrets.into_iter().filter_map(|(name, it)| Some((name, it?))).collect(),
+                is_idle: self.requests.symptom == Symptom::Outage,
+            }),
+        };
+        Script {
+            code: Some(Code { notes, body }),
+            obstacles: self.obstacles,
+            unconfirmed: Some(confirmation.as_ref().err().copied().unwrap_or(NOT_RUN).to_owned()),
+            confirmation: confirmation.ok(),
+        }
     }
 }
 

@@ -213,7 +213,7 @@ impl Requests<'_> {
             (op.invoked["f"].as_str().unwrap_or_default(), op.completed["type"] == "ok");
         let is_http = self.client.is_some_and(|it| it.get(&["client", "http"]).is_some());
         let path = ["client", if is_http { "http" } else { "command" }, kind];
-        let node = op.completed["node"].as_str().or(op.invoked["node"].as_str()).unwrap_or("n1");
+        let node = op.node().unwrap_or("n1");
         let line = self.client.and_then(|it| it.shell_line(op, ANY_NODE));
 
         let mut request = Request {
@@ -322,7 +322,7 @@ mod tests {
     fn verdict(command: &str, step: &str) -> Option<i32> {
         let (functions, _) = include_str!("runtime.sh").split_once("# All processes").unwrap();
         let setup =
-            "patience=-1 orders=(sequential) nodes=(n1) refused=mismatch; touch \"$work/served\"";
+            "patience=-1 is_confirmed=1 nodes=(n1) refused=mismatch; touch \"$work/served\"";
         let script = format!("{functions}{setup}\nrequest() {{ {command}; }}\n{step}\nconclude");
 
         let (work, mut bash) = (tempfile::tempdir().unwrap(), std::process::Command::new("bash"));
@@ -336,6 +336,7 @@ mod tests {
         for (command, step, code) in [
             ("echo '(nil)'", lost, 1),
             ("echo 8", lost, 0),
+            ("echo 8", &format!("is_confirmed=; {lost}"), 3),
             ("echo NOAUTH", lost, 3),
             ("./absent", lost, 2),
             ("echo compacted; false", refused, 1),

@@ -14,10 +14,10 @@ write() { # path line...
   printf '%s\n' "${@:2}" >"$1"
 }
 
-need() { # name [original-path]
+need() { # name [original-path, which ends with a slash if it is a directory]
   local path
   for path in "$origin/$1" "$(type -P "${1##*/}")" "${2:-}"; do
-    [ -f "$path" ] || [[ $path == "${2:-}" && -d $path ]] || continue
+    [ -f "$path" ] || [[ -d $path && ($path == "${2:-}" || ${2:-} == */) ]] || continue
     echo "using $path"
     [[ ! -e ${2:-} || $path -ef $2 ]] || echo "  in place of the recorded $2"
     mkdir -p "$(dirname "$files/$1")"
@@ -292,9 +292,8 @@ conclude() {
   [ ! -e "$work/strayed" ] || finish 3 "UNDECIDED: $(head -n 1 "$work/strayed")"
   [ ! -e "$work/outage" ] || finish 1 "REPRODUCED: the last request has not succeeded for $patience s"
   if [ -e "$work/differs" ]; then
-    [ -z "${is_partial:-}" ] || finish 3 "UNDECIDED: not reproduced, but see the top of this script"
-    [ "${orders[*]}" = sequential ] || finish 3 "UNDECIDED: not reproduced, but requests overlapped, and their race may have been missed"
-    finish 0 "NOT REPRODUCED: these steps did not give the recorded failure"
+    [ -n "$is_confirmed" ] || finish 3 "UNDECIDED: the recorded failure was not seen, and this script is unconfirmed"
+    finish 0 "NOT REPRODUCED: the recorded failure did not recur"
   fi
   [ ! -e "$work/same" ] || finish 1 "REPRODUCED: the replies show the recorded failure"
   finish 3 "UNDECIDED: no reply shows this failure, so read the logs"
@@ -306,6 +305,7 @@ if [ "${1:-}" != --inside ]; then
   trap 'kill -KILL $!; exit 130' INT TERM
   verdict=3
   for try in $(seq "${TRIES:-5}"); do
+    passed=0
     for order in "${orders[@]}"; do
       work=$all/$try-$order
       mkdir "$work" && printf '\nTry %s, with the data and logs in %s\n' "$try" "$work"
@@ -314,13 +314,15 @@ if [ "${1:-}" != --inside ]; then
       wait
 
       case $(cat "$work/verdict" 2>/dev/null) in
-        0) verdict=0 ;;
+        0) passed=$((passed + 1)) ;;
         1) exit 1 ;;
         2) exit 2 ;;
         3) ;;
         *) echo "SETUP FAILED: see above; this host may restrict user namespaces" && exit 2 ;;
       esac
     done
+    # The failure may need either order.
+    ((passed < ${#orders[@]})) || verdict=0
   done
   exit "$verdict"
 fi

@@ -10,11 +10,8 @@ use results::RunDir;
 
 use super::variables::with_variable;
 use super::{function, words};
-use crate::issue::setup::{UserFile, user_files};
+use crate::issue::setup::{CACHED, UserFile, user_files};
 use crate::issue::shell::Client;
-
-/// Where a traced node sees the builds and the files of a built-in system.
-const CACHED: &str = r#"[^\s'"=]*/\.cache/(?:whitewater/)?[\w.+-]+/"#;
 
 pub struct Cluster {
     starts: Vec<Start>,

@@ -5,9 +5,8 @@ use cluster::system::api::Tool;
 use cluster::system::sql::Statement;
 use results::calls::ApiCall;
 
-use super::race::is_race;
 use super::requests::{Symptom, assignment};
-use super::{RACE, Writer, function, words};
+use super::{Writer, function, words};
 use crate::issue::sql::{is_read, spec};
 use crate::issue::step::{Act, SqlStep};
 
@@ -40,10 +39,6 @@ impl Writer<'_> {
             );
             self.code += &function(&format!("connect_{node}"), &(exports.clone() + &line));
         }
-        // Free clients overlap by chance, so another reply may only show another order.
-        if self.case.manifest.scenario.op.is_empty() {
-            self.code += "sql_is_random=1\n";
-        }
         self.code +=
             &assignment("sql_end", &tool.dialect.end().replace(Tool::MARK, "end_of_reply"));
         self.code += &(assignment("sql_first", tool.statements.get(&Statement::Connect)?) + "\n");
@@ -52,6 +47,15 @@ impl Writer<'_> {
 
     pub(super) fn insist(&mut self, node: &str, statement: &str) {
         self.code += &(words(["sql_until", node, statement]) + "\n");
+    }
+
+    /// Ends an outage with a read at each node.
+    pub(super) fn probe_sql(&mut self) {
+        let Some(read) = self.sql_probe.clone() else { return };
+        for node in self.servers() {
+            self.code += &(words(["sql_outage", &node, &read]) + "\n");
+            self.can_tell = true;
+        }
     }
 
     /// Sends a statement. Its reply is awaited where the run got it, so it may block until then.
@@ -78,10 +82,6 @@ impl Writer<'_> {
         let later = &self.steps.all[number..];
         if later.first().is_some_and(|it| it.time < *time) {
             self.code += "sleep 0.01\n";
-        }
-
-        if is_race(&self.steps.all[..number - 1], &statement.call, later) {
-            self.obstacles.insert(RACE.to_owned());
         }
 
         let recorded = result.clone().unwrap_or_else(|error| format!("FAILED: {error}"));

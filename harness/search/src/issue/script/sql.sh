@@ -47,15 +47,21 @@ sql_receive() { # session seconds
   ! [[ $reply =~ ERROR|:\ \ [0-9A-Z]{5}: ]]
 }
 
-sql_until() { # node statement
-  local end=$((SECONDS + 60))
-  until sql_open setup "$1" 60 && sql_send setup "$2" && sql_receive setup 60; do
-    ((SECONDS < end)) || finish 2 "SETUP FAILED at $1: $reply; see its log"
-    sql_close setup
+# Repeats a statement in new sessions, and returns whether it has succeeded in time.
+sql_repeat() { # node statement seconds
+  local end=$((SECONDS + $3))
+  until sql_open own "$1" "$3" && sql_send own "$2" && sql_receive own "$3"; do
+    sql_close own
+    ((SECONDS < end)) || return
     sleep 0.2
   done
-  sql_close setup
+  sql_close own
+  touch "$work/served"
 }
+
+sql_until() { sql_repeat "$1" "$2" 60 || finish 2 "SETUP FAILED at $1: $reply; see its log"; }
+
+sql_outage() { if sql_repeat "$1" "$2" "$patience"; then touch "$work/differs"; else touch "$work/outage" && conclude; fi; }
 
 # The roles are those of `send`, and `succeeds` for a read whose rows do not matter. In a cited
 # transaction it is `incidental`. The first difference decides, since later replies depend on it.
@@ -74,8 +80,6 @@ sql_expect() { # role session recorded-reply
     compare "$1" "" "" && return
   elif [[ $1 =~ succeeds|incidental && $reply$3 != *FAILED:* ]]; then
     return
-  elif [[ -n ${sql_is_random:-} && $reply != FAILED:* ]]; then
-    stray "step $title has other rows, perhaps by timing: shrink the run first"
   else
     compare "${1/incidental/evidence}" "$3" "$reply" >/dev/null
   fi

@@ -3,7 +3,7 @@
 //! A bug report's script runs on another machine, where the run's paths do not exist, and it must
 //! not reveal the run's secrets.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use cluster::host::shell::{SCHEMES, with_header_values};
@@ -59,9 +59,12 @@ fn variable_for(name: &str) -> String {
     format!("SECRET_{}", Vec::from_iter(words).join("_").to_uppercase())
 }
 
-/// The code without secrets, and the variables that must supply them.
-pub fn without_secrets(code: &str, secrets: &Secrets) -> (String, BTreeSet<String>) {
-    let (mut code, mut needed) = (code.to_owned(), BTreeSet::new());
+/// The code without secrets, and the variables that must supply them, with their values if known.
+pub fn without_secrets(
+    code: &str,
+    secrets: &Secrets,
+) -> (String, BTreeMap<String, Option<String>>) {
+    let (mut code, mut needed) = (code.to_owned(), Vec::new());
     let all = secrets.by_value();
     let mut variables = Vec::new();
     for SecretValue { value, names, mask } in &all {
@@ -99,7 +102,12 @@ pub fn without_secrets(code: &str, secrets: &Secrets) -> (String, BTreeSet<Strin
     };
     let places = Vec::from_iter(code.match_indices(OMITTED).map(named));
     needed.extend(places.iter().map(|(_, name)| name.clone()));
-    (spliced(&code, places), needed)
+
+    let with_value = |name: String| {
+        let value = variables.iter().position(|it| *it == name).map(|at| all[at].value.to_owned());
+        (name, value)
+    };
+    (spliced(&code, places), needed.into_iter().map(with_value).collect())
 }
 
 #[cfg(test)]

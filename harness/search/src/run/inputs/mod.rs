@@ -119,7 +119,7 @@ impl Snapshot {
     fn read(&self, path: &Path, file: &fs::Metadata) -> Result<String, &'static str> {
         let used: u64 = self.copies.iter().map(|(.., text)| text.len() as u64).sum();
         if !file.is_file() {
-            return Err("not a regular file");
+            return Err(Input::IRREGULAR);
         }
         if file.len() > FILE_BYTES_MAX.min(TOTAL_BYTES_MAX.saturating_sub(used))
             || self.copies.len() >= FILES_MAX

@@ -3,8 +3,10 @@
 use cluster::system::node_names;
 use cluster::system::options::DEFAULT;
 use results::Settings;
+use results::fault_group::Group;
 use results::link::Link;
 use results::scenario::ByzantineNodes;
+use results::script::{Roles, ScriptedFault};
 use serde_json::{Map, Value as Json};
 
 use super::Shrinker;
@@ -36,15 +38,30 @@ pub fn remove_nodes(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.improve(best, candidates)
 }
 
-/// Tries a script without faults on a single node, which makes all later candidates cheaper.
+/// Tries a single node, which makes all later candidates cheaper.
 pub fn keep_one_node(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
-    let is_faultless_script = !best.op.is_empty() && best.fault.is_empty();
-    if !shrinker.runs_alone || !is_faultless_script || has_fixed_size(&best) {
-        return best;
-    }
+    let Some(candidate) = on_one_node(&best).filter(|_| shrinker.runs_alone) else { return best };
     shrinker.report("removing nodes", &best);
-    let candidate = resized(&best, 1);
     shrinker.improve(best, vec![candidate])
+}
+
+/// A script on its first node, which gets all its restarts. `None` if it has other faults.
+pub fn on_one_node(scenario: &Settings) -> Option<Settings> {
+    let is_possible = scenario.nodes > 1 && !scenario.op.is_empty() && !has_fixed_size(scenario);
+    if !is_possible || !scenario.fault.iter().all(is_restart) {
+        return None;
+    }
+
+    let mut alone = scenario.clone();
+    for fault in &mut alone.fault {
+        (fault.targets, fault.roles) = (node_names(&scenario.system, 1), Roles::default());
+    }
+    Some(resized(&alone, 1))
+}
+
+/// Whether a fault ends a node's process, and starts it again.
+pub fn is_restart(fault: &ScriptedFault) -> bool {
+    matches!(Group::of_fault(&fault.kind), Some(Group::Kill | Group::Restart))
 }
 
 /// Whether the scenario names Byzantine nodes, which a smaller cluster might not tolerate.

@@ -15,6 +15,7 @@ use nix::unistd::Pid;
 use results::exit_code;
 use serde_json::Value as Json;
 
+use crate::issue::SCRIPT_TIME_LIMIT;
 use crate::soak::store::FirstFailure;
 use crate::soak::store::log::ShrinkResult;
 
@@ -79,8 +80,8 @@ impl Shrinker {
             Ok(child) => child,
             Err(error) => return Some(unshrunk(format!("it could not be started: {error}"))),
         };
-        let Exit { code, was_interrupted } =
-            wait(&mut child, stretched.unwrap_or(budget) + CONFIRMATION_GRACE, is_over);
+        let timeout = stretched.unwrap_or(budget) + CONFIRMATION_GRACE + SCRIPT_TIME_LIMIT;
+        let Exit { code, was_interrupted } = wait(&mut child, timeout, is_over);
 
         let text = std::fs::read(&report).unwrap_or_default();
         let report: Json = serde_json::from_slice(&text).unwrap_or_default();
@@ -139,7 +140,7 @@ fn start(
     command
         .arg("shrink")
         .arg(&failure.record)
-        .args(["--format", "json", "--jobs", "1", "--budget"])
+        .args(["--built", "--format", "json", "--jobs", "1", "--budget"])
         .arg(results::Span(budget).to_string())
         .args(failure.signature.iter().map(|it| format!("--check={}", it.recurrence())))
         .args(within.map(|it| format!("--within={}s", it.as_secs().max(1))))
