@@ -4,7 +4,7 @@
 //! seed decides the details that the history does not record, and a `Tactic` how much of it is
 //! kept.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -48,6 +48,12 @@ pub enum Tactic {
 }
 
 impl Tactic {
+    /// Its share of the time. A bug that needs a rare schedule is found by chance, whatever the
+    /// history says.
+    pub fn weight(self) -> u32 {
+        if self == Tactic::Random { 3 } else { 1 }
+    }
+
     pub fn summary(self) -> &'static str {
         match self {
             Tactic::Counterexample => "the keys and the time window of the counterexample",
@@ -253,17 +259,16 @@ impl Candidates {
 
         // The counterexample must not wait behind requests that time out in this run.
         let has_sessions = [message_stream::NAME, revisioned::NAME].contains(&workload);
-        let (are_apart, mut apart) =
-            (!has_sessions && choices.of(&[true, true, false]), Vec::new());
+        let are_apart = !has_sessions && choices.of(&[true, true, false]);
+        let cited = chosen.iter().filter(|it| it.is_cited && are_apart).map(|it| it.client);
+        let reserved = Vec::from_iter(BTreeSet::from_iter(cited));
 
         for op in chosen {
             let Some(mut script) = translator.translate(op) else { continue };
             let node = self.node_of(op);
             (script.client, script.node) =
                 (op.client, self.serving.contains(node).then(|| node.clone()));
-            if are_apart && op.is_cited {
-                apart.extend((!apart.contains(&op.client)).then_some(op.client));
-                let place = apart.iter().position(|it| *it == op.client).unwrap_or(0);
+            if let (false, Ok(place)) = (op.is_cited, reserved.binary_search(&op.client)) {
                 script.client = clients + place as u32;
             }
             if is_serial || ["create", "subscribe"].contains(&&*script.f) {

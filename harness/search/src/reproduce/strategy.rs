@@ -108,7 +108,7 @@ struct AttemptResult {
 
 struct Search<'a> {
     reproduction: &'a Reproduction,
-    /// The total scenario time given to each tactic. The tactic with the least time runs next.
+    /// The scenario time of each tactic, divided by its weight. The one with the least runs next.
     spent: Vec<TacticTime>,
     seeds: std::iter::Take<std::ops::RangeInclusive<u64>>,
     failures_in_a_row: u32,
@@ -142,7 +142,7 @@ impl Strategy for Search<'_> {
         let seed = self.seeds.next().filter(|_| !self.should_stop())?;
         let next = self.spent.iter_mut().min_by_key(|it| it.spent)?;
         let scenario = self.reproduction.candidates.scenario(next.tactic, seed, next.scenarios);
-        next.spent += scenario.time_limit.0;
+        next.spent += scenario.time_limit.0 / next.tactic.weight();
         next.scenarios += 1;
         Some(Attempt { tactic: next.tactic, scenario })
     }

@@ -71,7 +71,9 @@ impl Candidates {
         events.extend(faults.iter().flat_map(|it| [it.during.start, it.during.end]));
         events.extend(elections.iter().map(|it| it.end));
 
-        let gap = if faults.is_empty() { f64::INFINITY } else { choices.of(&GAPS) };
+        // Without elections, nothing says which waits are needless.
+        let has_elections = !faults.is_empty() && self.nodes.len() > 1;
+        let gap = if has_elections { choices.of(&GAPS) } else { f64::INFINITY };
         let election = if awaits { ELECTION_MAX } else { choices.of(&ELECTIONS) };
         let pace = Pace {
             scale: self.scale() * choices.of(&SCALES),
@@ -162,7 +164,8 @@ impl Candidates {
     fn scale(&self) -> f64 {
         let mut lengths = Vec::from_iter(self.gaps.iter().map(|it| it.end - it.start));
         lengths.sort_by(f64::total_cmp);
-        let median = lengths.get(lengths.len() / 2).filter(|_| self.recording.is_timed);
+        let shows_elections = self.recording.is_timed && self.nodes.len() > 1;
+        let median = lengths.get(lengths.len() / 2).filter(|_| shows_elections);
         let ratio = median.map(|it| self.election_timeout / it);
         ratio.filter(|it| !(0.3..3.0).contains(it)).unwrap_or(1.0)
     }
