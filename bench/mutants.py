@@ -163,14 +163,15 @@ class Bench:
             return {"failed": self.failed_tests("0", [], None), "seconds": time.monotonic() - began}
 
         baseline = cached(self.directory / "tests.json", unmutated)
-        flags = ["-test.failfast", f"-test.skip=^({'|'.join(baseline['failed'])})$"]
         limit_s = 2 * baseline["seconds"] + GRACE_S
 
-        # Tests that depend on timing fail by chance, so one must fail twice.
+        # Tests that depend on timing fail by chance, so one must fail twice. Otherwise the others run without it.
         def measure() -> dict[str, Any]:
-            failed = self.failed_tests(mutant, flags, limit_s)
-            if failed and failed != ["."]:
-                failed = self.failed_tests(mutant, [*flags, f"-test.run=^{failed[0]}$"], limit_s)
+            skipped = list(baseline["failed"])
+            while failed := self.failed_tests(mutant, ["-test.failfast", f"-test.skip=^({'|'.join(skipped)})$"], limit_s):
+                if failed == ["."] or self.failed_tests(mutant, [f"-test.run=^{failed[0]}$"], limit_s):
+                    break
+                skipped.append(failed[0])
             return {"failed": failed}
 
         return bool(cached(self.directory / f"tests.{mutant}.json", measure)["failed"])
