@@ -21,11 +21,17 @@ pub fn lines(outline: &Outline, masked: &dyn Fn(&str) -> String) -> Vec<String> 
         match (call, &ids[..]) {
             (Some(call), [node]) => {
                 let request = text(&format!("{}: {}", call.client, call.request));
-                steps.push((
-                    call.time,
-                    format!("c->>{node}:wrap: {} {request}", seconds(call.time)),
-                ));
-                steps.push((*time, format!("{node}-->>c:wrap: {}", text(&call.outcome))));
+                let (request, outcome) =
+                    (format!("{} {request}", seconds(call.time)), text(&call.outcome));
+                match call.answered {
+                    Some(time) => steps.extend([
+                        (call.time, format!("c->>{node}:wrap: {request}")),
+                        (time, format!("{node}-->>c:wrap: {outcome}")),
+                    ]),
+                    None => {
+                        steps.push((call.time, format!("c-x{node}:wrap: {request}: {outcome}")))
+                    }
+                }
             }
             _ => {
                 let over = match &ids[..] {

@@ -53,6 +53,8 @@ pub struct Event {
 pub struct Call {
     /// When it was sent.
     pub time: u64,
+    /// When its result arrived; `None` if the outcome is unknown.
+    pub answered: Option<u64>,
     /// Its sender.
     pub client: String,
     /// Its type, key and argument.
@@ -205,7 +207,9 @@ fn of_operation(op: &Op, number: Option<usize>, cited: &[Op], activity: &Activit
     let remarks = String::from_iter(remarks.into_iter().flatten());
 
     let client = op.invoked["client"].as_str().unwrap_or_default().to_owned();
-    let call = Some(Call { time: op.time(), client, request, outcome: outcome + &remarks });
+    let answered = (is_ok(op) || op.completed["type"] == "fail").then(|| ended(op));
+    let call =
+        Some(Call { time: op.time(), answered, client, request, outcome: outcome + &remarks });
     let nodes = Vec::from_iter(op.node().map(str::to_owned));
     Event { call, ..Event::new(time, nodes, &(text + &remarks)) }
 }

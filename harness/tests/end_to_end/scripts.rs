@@ -144,6 +144,10 @@ fn only_an_unchanged_run_of_this_machine_is_run_and_only_then_may_it_pass() {
     assert!(page.contains("It is unconfirmed") && !marker.exists(), "{page}");
     expect(&scene, &script.replace("forgets", "none"), "", 3);
     assert!(marker.exists());
+
+    scene.whitewater("replay out/latest --out again").expect(VIOLATION);
+    let again = scene.whitewater("export again/latest --format issue --budget 0s --out bug.md");
+    assert!(again.expect(VALID).words().contains("It is unconfirmed"));
 }
 
 #[test]

@@ -119,15 +119,18 @@ fn probe(run: &RunDir, manifest: &Manifest, subject: &Subject, check: &Check) ->
         return None;
     }
 
-    // By type and node. A success ends the series.
-    let mut series = BTreeMap::new();
-    for op in Op::all(run).filter(|it| it.time() >= healed) {
-        let was_answered = op.completed["type"] == "ok"
-            || op.completed["error"].as_str().is_some_and(cluster::manifest::is_observation);
+    // By type and node. An answer ends the series.
+    let (mut series, mut answered) = (BTreeMap::new(), BTreeSet::new());
+    for op in Op::all(run) {
+        let error = op.completed["error"].as_str().unwrap_or_default();
         let kind = (op.invoked["f"].to_string(), op.node().map(str::to_owned));
-        if was_answered {
+
+        // A node may always refuse some requests, as a replica refuses writes.
+        let is_telling = answered.contains(&kind) || error == "timeout";
+        if op.completed["type"] == "ok" || cluster::manifest::is_observation(error) {
             series.remove(&kind);
-        } else {
+            answered.insert(kind);
+        } else if is_telling && op.time() >= healed {
             series.entry(kind).or_insert(op);
         }
     }

@@ -18,7 +18,7 @@ use results::{RunDir, Settings};
 use super::{embedded, packed, with_recorded_version};
 use crate::frontend::{Frontend, usage};
 use crate::run::inputs::{self, Bundle, Input};
-use crate::run::{Prepared, UsageError, make_absolute};
+use crate::run::{Prepared, Provenance, UsageError, make_absolute};
 
 /// The recorded scenario with local paths, the recorded version and the user's overrides.
 /// Nothing is executed.
@@ -30,6 +30,7 @@ pub fn locate(
     frontend: &dyn Frontend,
 ) -> Result<Settings, UsageError> {
     cluster::secrets::seen::add_run(run);
+    Provenance::inherit_from(run);
     judge::damaged_side_files(run).iter().for_each(|damage| frontend.note(damage));
 
     let is_own_build =

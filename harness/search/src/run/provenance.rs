@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use cluster::manifest::{Bundle, Manifest, Start};
 use cluster::programs::runner;
@@ -15,6 +16,9 @@ use results::calls::ApiCalls;
 use serde::{Deserialize, Serialize};
 
 use super::{Prepared, inputs};
+
+/// Whether this process has taken a scenario from a run that is not the user's own.
+static HAS_FOREIGN_SCENARIO: AtomicBool = AtomicBool::new(false);
 
 /// What a run was made with.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -26,6 +30,12 @@ pub struct Provenance {
 }
 
 impl Provenance {
+    /// Notes that further runs repeat this one's variables and arguments, so they are no more the
+    /// user's own than it is.
+    pub fn inherit_from(run: &RunDir) {
+        HAS_FOREIGN_SCENARIO.fetch_or(Provenance::of(run).is_none(), Ordering::Relaxed);
+    }
+
     /// `None` unless this user has recorded the run here, and its commands are unchanged.
     pub fn of(run: &RunDir) -> Option<Provenance> {
         let path = record_of(run)?;
@@ -40,7 +50,9 @@ impl Prepared {
     /// A failure to write it only leaves a script unconfirmed.
     pub(super) fn record_provenance(&self, run: &RunDir) {
         // The files of a pack, and those that a run directory embeds, may be anyone's.
-        let is_foreign = self.is_packed() || !originals::of(&self.scenario).is_empty();
+        let is_foreign = HAS_FOREIGN_SCENARIO.load(Ordering::Relaxed)
+            || self.is_packed()
+            || !originals::of(&self.scenario).is_empty();
         let has_servers =
             Start::all(run).is_ok_and(|it| it.iter().any(|it| !it.address.is_empty()));
         if is_foreign || !has_servers {

@@ -22,7 +22,7 @@ use crate::findings::steps_before;
 use crate::issue::trials::Trials;
 use crate::issue::{self, Issue};
 use crate::launcher::{Launcher, shows_failure};
-use crate::run::{Provenance, RunResult};
+use crate::run::RunResult;
 
 /// An outline also shows the scripted operations, if there are at most this many.
 const OPERATIONS_SHOWN: usize = 50;
@@ -174,9 +174,6 @@ impl Shrunk {
         // Confirming the script may take minutes, and the report is useful without that.
         self.save_issue(job)?;
         if let (Some(issue), Some(_)) = (&mut self.confirmation.issue, &self.script) {
-            if job.target.run.as_ref().is_some_and(|it| Provenance::of(&it.run).is_none()) {
-                issue.script.distrust();
-            }
             issue.script.confirm(job.frontend, job.is_interrupted);
             self.save_issue(job)?;
         }

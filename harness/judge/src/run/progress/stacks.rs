@@ -22,6 +22,7 @@ const STACKS_SHOWN: usize = 8;
 const FUNCTION_CHARS: usize = 120;
 /// The refinement of a hang without a stack. The anomaly alone would match every refinement.
 const NO_STACK: &str = "no stack";
+const LOCK_WAIT: &str = "waiting for a lock";
 
 pub(super) fn refine(manifest: &Manifest, crashes: &Crashes<'_>, symptoms: &mut [&mut Symptom]) {
     let suspects = Vec::from_iter(symptoms.iter().filter_map(|it| it.node().cloned()));
@@ -137,14 +138,15 @@ fn place(stack: &Stack) -> String {
     format!("in {}", stack.frames.first().map(short_name).unwrap_or_default())
 }
 
-/// Whether a finding is a hang that is named by a stack.
+/// Whether a finding is a hang that is named by a wait for a lock. A thread may spin by design.
 pub fn is_located_hang(finding: &Finding) -> bool {
-    finding.check.name == LIVENESS && finding.signature.cause().contains("(in ")
+    let is_named = finding.check.name == LIVENESS && finding.signature.cause().contains("(in ");
+    is_named && finding.check.reason.contains(LOCK_WAIT)
 }
 
 /// Whether a run ended with a thread that is stuck where one of this hang was, whatever its verdict.
 pub fn is_stuck_alike(hang: &Finding, manifest: &Manifest) -> bool {
-    let stacks = manifest.internal.stacks.iter().filter(|it| !it.frames.is_empty());
+    let stacks = manifest.internal.stacks.iter().filter(|it| it.obstacle == Obstacle::Lock);
     stacks.map(|it| format!("({})", place(it))).any(|place| {
         [&hang.signature].into_iter().chain(&hang.aliases).any(|it| it.cause().ends_with(&place))
     })
@@ -206,7 +208,7 @@ fn describe(stack: &Stack, frames_max: usize) -> String {
     let state = match stack.obstacle {
         Obstacle::EndlessLoop => "computing",
         Obstacle::Spin => "spinning",
-        Obstacle::Lock => "waiting for a lock",
+        Obstacle::Lock => LOCK_WAIT,
         Obstacle::Send => "waiting to send on a channel",
     };
 

@@ -43,7 +43,7 @@ const PAUSE_MAX_MS: u64 = 60_000;
 const PATIENCE_MIN_S: u64 = 20;
 const TITLE_CHARS: usize = 300;
 /// Why a script may not be run without asking.
-pub const FOREIGN: &str =
+const FOREIGN: &str =
     "the run was not recorded by this user on this machine, from files of their own";
 const NOT_RUN: &str =
     "whitewater has not run it, which `whitewater export RUN --format issue --out bug.md` does";
@@ -134,11 +134,6 @@ impl Script {
 
     pub fn exists(&self) -> bool {
         self.code.is_some()
-    }
-
-    /// Keeps [`Script::confirm`] from running it.
-    pub fn distrust(&mut self) {
-        (self.unconfirmed, self.confirmation) = (Some(FOREIGN.to_owned()), None);
     }
 
     /// Runs it on the recorded build, if that is safe.

@@ -342,6 +342,8 @@ mod tests {
             ("echo compacted; false", refused, 1),
             ("echo unknown flag; false", refused, 3),
             ("false", "send outage n1 ''", 1),
+            ("echo timed out; false", "send outage n1 'FAILED: timeout'", 1),
+            ("echo read-only; false", "send outage n1 'FAILED: timeout'", 3),
             ("echo mismatch", "send outage n1 ''", 0),
             ("false", "read_field n1 '' .; read_field n1 '' .", 3),
             ("echo Connection refused", "send deliver n1 ''; touch \"$work/differs\"", 3),

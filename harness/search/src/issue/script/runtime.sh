@@ -180,7 +180,11 @@ send() { # role node recorded-reply [filter...]
     any:*) ;;
     deliver:*) if is_unavailable; then stray "step $title has reached no server"; fi ;;
     outage:*:ok) touch "$work/differs" ;;
-    outage:*) touch "$work/outage" && conclude ;;
+    outage:*)
+      # A correct server may refuse such a request, as a replica refuses a write.
+      if [[ $3 == *timeout* ]] && ! is_unavailable && ! shows '(?i)timed? ?out|deadline'; then stray "step $title has an error, where the run had no reply"; fi
+      touch "$work/outage" && conclude
+      ;;
     *:ok:failed)
       stray "step $title has failed"
       [ -e "$work/served" ] || finish 2 "SETUP FAILED: no request succeeds"
