@@ -2,6 +2,7 @@
 
 use maud::{Markup, html};
 use results::Check;
+use results::evidence::Evidence;
 
 use crate::meaning::meaning;
 use crate::operation::Outcome;
@@ -30,6 +31,11 @@ pub fn sentence(check: &Check, cited: &[&CitedOp], marked: Option<&CitedOp>) -> 
             (Shown(&check.detail()))
         }
     }
+}
+
+/// Whether the headline says what happened, and the reason only proves that no order explains it.
+pub fn has_proof(check: &Check) -> bool {
+    check.headline().is_some() && Evidence::of(check).marked.is_some()
 }
 
 /// The value that overwrote the read's result before the read was invoked.

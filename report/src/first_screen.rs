@@ -4,6 +4,7 @@ use maud::{Markup, html};
 use results::evidence::Evidence;
 use results::{Check, CheckVerdict, Overall};
 
+use crate::expected::has_proof;
 use crate::meaning::{headline, meaning};
 use crate::outline::seconds;
 use crate::page::{Page, is_running};
@@ -161,9 +162,4 @@ impl Page<'_> {
             }
         }
     }
-}
-
-/// Whether the headline says what happened, and the reason only proves that no order explains it.
-pub fn has_proof(check: &Check) -> bool {
-    check.headline().is_some() && Evidence::of(check).marked.is_some()
 }

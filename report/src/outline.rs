@@ -159,7 +159,7 @@ fn ended(op: &Op) -> u64 {
 fn cited(subject: &Subject) -> Vec<Op> {
     let mut all = subject.cited.clone();
     if all.iter().filter(|it| is_ok(it) && ended(it) <= subject.onset).count() > 1 {
-        all.retain(|it| it.time() <= subject.onset);
+        all.retain(|it| if is_ok(it) { ended(it) } else { it.time() } <= subject.onset);
     }
 
     let mut last = all.split_off(all.len().saturating_sub(OPERATIONS_MAX));

@@ -13,7 +13,7 @@ use results::{Check, CheckVerdict, Error, RunDir, RunVerdict, ShouldStop};
 use serde_json::{Value as Json, json};
 
 use crate::activity::{self, Activity};
-use crate::first_screen::has_proof;
+use crate::expected::has_proof;
 use crate::meaning::{disk_model, headline};
 use crate::missing::Missing;
 use crate::outline::Outline;

@@ -3,12 +3,14 @@
 //! A bug depends on roles, and another node leads in each run. A scenario therefore names the leader
 //! of each step, and the run binds those names with `keep_roles`.
 
+use std::ops::Range;
+
 use protocol::NodeId;
+use results::script::ScriptedFault;
 use serde::Serialize;
 
 use super::choices::Choices;
 use super::recording::Seconds;
-use super::schedule::Timed;
 
 /// The evidence for the leaders.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
@@ -93,6 +95,12 @@ impl Leaders {
         let last = self.terms[..self.terms.partition_point(|it| it.at <= end)].last()?;
         (last.node == *node && last.at > start).then_some(last.at)
     }
+}
+
+/// A fault at its time in the history.
+pub struct Timed {
+    pub script: ScriptedFault,
+    pub during: Range<Seconds>,
 }
 
 /// What a guess of the leaders relies on.

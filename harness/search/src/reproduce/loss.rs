@@ -7,7 +7,7 @@ use checker::history::EventKind;
 use checker::value::Value;
 
 use super::anomaly::{DIRTY_READ, DUPLICATE};
-use super::recording::{Operation, Recording, Seconds};
+use super::recording::{Operation, Recording, Seconds, written};
 
 /// Without faults, replicas are assumed to lag less than this.
 const LAG_MAX: Seconds = 1.0;
@@ -45,11 +45,6 @@ fn objects(recording: &Recording) -> impl Iterator<Item = Object<'_>> {
         }
     }
     objects.into_values()
-}
-
-pub fn written(write: &Operation) -> &Value {
-    let value = &write.invocation.value;
-    value.as_list().filter(|_| &*write.invocation.f == "cas").and_then(<[_]>::last).unwrap_or(value)
 }
 
 impl<'a> Object<'a> {

@@ -21,13 +21,11 @@ mod operations;
 mod recording;
 mod reports;
 mod requests;
-mod schedule;
 mod strategy;
 mod subject;
 mod suspects;
 #[cfg(test)]
 mod tests;
-mod window;
 mod workload;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,13 +43,12 @@ use results::{BudgetLimits, PartialSettings, Settings, Span};
 use tokio::runtime::Handle;
 
 pub use self::anomaly::Anomaly;
-use self::candidates::Candidates;
+use self::candidates::{Candidates, DELAY, GUESSES};
 use self::faults::{Fault, Translation, Untranslated};
 use self::leaders::{Leaders, Reply, Term};
 use self::node_logs::Win;
 use self::operations::{Translator, keys};
 use self::recording::{Recording, Seconds};
-use self::schedule::{DELAY, GUESSES};
 pub use self::strategy::{Limits, Outcome};
 use self::subject::Subject;
 use super::frontend::{Frontend, usage};

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use cluster::observe::library::{Reader, Says, recognise};
 
-use super::recording::{Recording, Seconds};
+use super::recording::{Recording, Seconds, time_of_day};
 
 /// The part of a log that is read, the longest line, and the depth of a node's directory.
 const FILE_BYTES_MAX: u64 = 256 << 20;
@@ -89,20 +89,6 @@ fn read(path: &Path, mut report: impl FnMut(Seconds, Option<String>)) {
         }
         bytes.clear();
     }
-}
-
-/// The first time of a line, such as `12:30:05.25`. Loggers differ in the date, but not in that.
-pub fn time_of_day(line: &str) -> Option<Seconds> {
-    line.match_indices(':').find_map(|(colon, _)| {
-        let mut fields = line.get(colon.checked_sub(2)?..)?.splitn(3, ':');
-        let mut two_digits = || fields.next().filter(|it| it.len() == 2)?.parse::<u8>().ok();
-        let (hours, minutes) = (two_digits()?, two_digits()?);
-
-        let is_part = |it: char| it.is_ascii_digit() || it == '.' || it == ',';
-        let seconds = fields.next()?.split(|it| !is_part(it)).next()?.replace(',', ".");
-        let seconds: Seconds = seconds.trim_end_matches('.').parse().ok()?;
-        Some(f64::from(hours) * 3600.0 + f64::from(minutes) * 60.0 + seconds)
-    })
 }
 
 #[cfg(test)]

@@ -13,9 +13,6 @@ use results::history::{HistoryReader, HistorySource, edn_to_json, for_each_recor
 use results::scenario;
 use serde_json::Value as Json;
 
-use super::loss;
-use super::node_logs::time_of_day;
-
 /// The maximum number of operations kept, up to the end of the counterexample.
 const OPERATIONS_MAX: usize = 500_000;
 /// The maximum number of nemesis events kept.
@@ -69,6 +66,25 @@ fn is_read(event: &Event) -> bool {
     let is_step = |step: &Value| step.as_list().and_then(|it| it.first()?.as_name()) == Some("r");
     &*event.f == "txn" && event.value.as_list().is_some_and(|steps| steps.iter().all(is_step))
         || ["read", "get", "r", "range"].iter().any(|it| it.eq_ignore_ascii_case(&event.f))
+}
+
+pub fn written(write: &Operation) -> &Value {
+    let value = &write.invocation.value;
+    value.as_list().filter(|_| &*write.invocation.f == "cas").and_then(<[_]>::last).unwrap_or(value)
+}
+
+/// The first time of a line, such as `12:30:05.25`. Loggers differ in the date, but not in that.
+pub fn time_of_day(line: &str) -> Option<Seconds> {
+    line.match_indices(':').find_map(|(colon, _)| {
+        let mut fields = line.get(colon.checked_sub(2)?..)?.splitn(3, ':');
+        let mut two_digits = || fields.next().filter(|it| it.len() == 2)?.parse::<u8>().ok();
+        let (hours, minutes) = (two_digits()?, two_digits()?);
+
+        let is_part = |it: char| it.is_ascii_digit() || it == '.' || it == ',';
+        let seconds = fields.next()?.split(|it| !is_part(it)).next()?.replace(',', ".");
+        let seconds: Seconds = seconds.trim_end_matches('.').parse().ok()?;
+        Some(f64::from(hours) * 3600.0 + f64::from(minutes) * 60.0 + seconds)
+    })
 }
 
 pub struct NemesisEvent {
@@ -261,7 +277,7 @@ impl Recording {
     pub fn has_unique_values(&self) -> bool {
         let mut seen = HashSet::new();
         let mut writes = self.operations.iter().filter(|op| !op.is_read());
-        writes.all(|op| seen.insert((&op.invocation.key, loss::written(op))))
+        writes.all(|op| seen.insert((&op.invocation.key, written(op))))
     }
 
     pub fn has_keys(&self) -> bool {

@@ -6,11 +6,10 @@ use serde_json::json;
 use workloads::Keys;
 use workloads::random::Stream;
 
-use super::candidates::{Candidates, Tactic};
+use super::candidates::{Candidates, GUESSES, Tactic};
 use super::faults::{Fault, number_nodes, translate};
 use super::leaders::Source;
 use super::recording::Recording;
-use super::schedule::GUESSES;
 
 fn read(text: &str, cited: &[u64]) -> Recording {
     let file = tempfile::NamedTempFile::new().unwrap();

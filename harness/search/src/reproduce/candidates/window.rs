@@ -5,12 +5,11 @@ use std::ops::Range;
 use checker::message_stream;
 use results::script::ScriptedFault;
 
-use super::candidates::{Candidates, Tactic, span};
-use super::choices::Choices;
-use super::clock::{Clock, Pace};
-use super::leaders::{Hints, Leaders, Source};
-use super::recording::{Operation, Seconds};
-use super::schedule::Timed;
+use super::{Candidates, Tactic, span};
+use crate::reproduce::choices::Choices;
+use crate::reproduce::clock::{Clock, Pace};
+use crate::reproduce::leaders::{Hints, Leaders, Source, Timed};
+use crate::reproduce::recording::{Operation, Seconds};
 
 /// How long before its focus a window starts at the latest.
 const LEADS: [Seconds; 4] = [1.0, 3.0, 6.0, 15.0];

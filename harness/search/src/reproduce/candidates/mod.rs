@@ -4,6 +4,9 @@
 //! seed decides the details that the history does not record, and a `Tactic` how much of it is
 //! kept.
 
+mod schedule;
+mod window;
+
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::Range;
 use std::time::Duration;
@@ -19,13 +22,14 @@ use results::{Settings, Span};
 use serde::Serialize;
 use workloads::Keys;
 
+pub use self::schedule::{DELAY, GUESSES};
+use self::window::{WATCH_LEADS, Window};
 use super::choices::Choices;
 use super::faults::{Fault, Outage};
 use super::leaders::{Leaders, Reply};
 use super::operations::{Translator, keys};
 use super::recording::{Operation, Recording, Seconds};
 use super::requests::{STRUCTURAL, is_whole_watch};
-use super::window::{WATCH_LEADS, Window};
 use crate::guide::{guided, switched_off};
 use crate::situations::cases::Case;
 

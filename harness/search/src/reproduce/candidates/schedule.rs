@@ -8,12 +8,12 @@ use protocol::NodeId;
 use results::script::{EventTrigger, Roles, ScriptedFault};
 use serde_json::json;
 
-use super::candidates::{Candidates, span};
-use super::choices::Choices;
-use super::clock::Clock;
-use super::faults::{Fault, Outage, rename};
-use super::leaders::Leaders;
-use super::recording::Seconds;
+use super::{Candidates, span};
+use crate::reproduce::choices::Choices;
+use crate::reproduce::clock::Clock;
+use crate::reproduce::faults::{Fault, Outage, rename};
+use crate::reproduce::leaders::{Leaders, Timed};
+use crate::reproduce::recording::Seconds;
 
 /// Faults that may explain an outage.
 pub const GUESSES: [&str; 4] = [PARTITION, "pause-one", "kill-one", "partition-leader"];
@@ -27,12 +27,6 @@ const JITTERS: [Seconds; 4] = [0.0, 0.0, 0.02, 0.2];
 const TRIGGER_SLACK: Seconds = 0.2;
 /// How long a partition outlasts the operation that it lets through.
 const LINGER: Seconds = 0.1;
-
-/// A fault at its time in the history.
-pub struct Timed {
-    pub script: ScriptedFault,
-    pub during: Range<Seconds>,
-}
 
 impl Candidates {
     /// The faults that overlap a period, in order of their start.
