@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 
 use crate::outline::{Event, Outline, seconds};
 
-/// The diagram's lines; none if it would have no events. `masked` removes the secrets of a text,
-/// which nobody could find once it is escaped.
+/// The diagram's lines; none if it would have no events. `masked` redacts secrets before the text
+/// is escaped, because the mask does not match Mermaid's entity codes.
 pub fn lines(outline: &Outline, masked: &dyn Fn(&str) -> String) -> Vec<String> {
     let nodes = BTreeSet::from_iter(outline.events.iter().flat_map(|it| &it.nodes));
     if nodes.is_empty() {
