@@ -239,10 +239,12 @@ pub fn violations(verdict: &RunVerdict) -> Vec<String> {
     violated.map(|check| check.name.clone()).collect()
 }
 
-/// For each finding of a verdict, the pattern that matches its recurrence in another run.
+/// For each finding of a verdict, the pattern that matches its recurrence in another run. The one that
+/// names the run comes first.
 pub fn recurrences(verdict: &RunVerdict) -> Vec<Signature> {
     let mut seen = BTreeSet::new();
-    let all = findings(verdict).into_iter().map(|finding| finding.signature.recurrence());
+    let all =
+        causes(verdict).into_iter().chain(findings(verdict)).map(|it| it.signature.recurrence());
     all.filter(|signature| seen.insert(signature.clone())).collect()
 }
 

@@ -10,13 +10,14 @@ use std::time::Duration;
 use cluster::manifest::{DifferingField, Manifest};
 use cluster::system::api::Save;
 use engine::coordinator::position_in;
+use protocol::NodeId;
 use results::script::{ScriptedFault, ScriptedOp, micro_operations};
 use results::timeline::{Op, Subject};
 use results::{Error, RunDir, Settings, Span};
 
 use super::explicit::{Operation, is_fence, operations, timed_faults, with_faults};
 use super::finding_time::workload_end;
-use super::passes::nodes::is_restart;
+use super::passes::nodes::{as_kill, is_restart};
 use super::passes::time::{GAPS, with_gaps};
 use super::passes::workload::with_micro_operations;
 
@@ -72,10 +73,8 @@ pub fn cuts(
     let before = &timed[..timed.partition_point(|it| it.at.0 <= since_ready(subject.onset))];
     let last = &before[before.len().saturating_sub(LAST_FAULTS)..];
 
-    // The effect of a restart lasts, however many faults follow it.
-    let is_own = |it: &ScriptedFault| it.targets.iter().any(|node| subject.nodes.contains(node));
-    let restart = before.iter().filter(|it| is_restart(it)).max_by_key(|it| is_own(it));
-    let restart = Vec::from_iter(restart.cloned());
+    let restart =
+        Vec::from_iter(last_restart(before, &Vec::from_iter(subject.nodes.iter().cloned())));
 
     let healed = since_ready(manifest.times.healed_at.unwrap_or(u64::MAX));
     let cut = |op: &[ScriptedOp], fault: &[ScriptedFault]| scripted(&scenario, op, fault, healed);
@@ -92,6 +91,7 @@ pub fn cuts(
         cut(&touching, &timed),
         cut(&touching, &scenario.fault),
         cut(&everything, &[]),
+        cut(&everything, &restart),
         cut(&everything, &timed),
         cut(&everything, &scenario.fault),
     ];
@@ -99,6 +99,13 @@ pub fn cuts(
     let has_early_fault = manifest.times.first_fault.is_some_and(|it| it <= subject.time);
     cuts.retain(|it| !it.op.is_empty() && (has_early_fault || it.fault.is_empty()));
     Ok(cuts)
+}
+
+/// The last restart of one of these nodes, or else of any. Its effect lasts, however many faults follow it.
+fn last_restart(faults: &[ScriptedFault], nodes: &[NodeId]) -> Option<ScriptedFault> {
+    let restarts =
+        faults.iter().filter_map(|it| if is_restart(it) { Some(it.clone()) } else { as_kill(it) });
+    restarts.max_by_key(|it| it.targets.iter().any(|node| nodes.contains(node)))
 }
 
 /// The operations that a script must have. The harness adds fences, and ends it with reads of its keys.
@@ -258,6 +265,23 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn the_last_restart_of_the_failed_node_is_tried_alone_and_as_a_plain_kill() {
+        let faults = [
+            ("kill-one", "n1"),
+            ("disk-write-error", "n1"),
+            ("kill-one", "n2"),
+            ("pause-one", "n1"),
+        ];
+        let faults = faults.map(|(kind, node)| {
+            serde_json::from_value(json!({ "kind": kind, "targets": [node] })).unwrap()
+        });
+
+        let own = last_restart(&faults[1..], &["n1".into()]).unwrap();
+        assert_eq!((&*own.kind, &own.targets[0]), ("kill-one", &"n1".into()));
+        assert_eq!(last_restart(&faults, &["n3".into()]).as_ref(), Some(&faults[2]));
+    }
 
     #[test]
     fn a_divergence_suggests_the_commands_on_its_object_and_what_they_use() {

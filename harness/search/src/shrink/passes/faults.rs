@@ -12,6 +12,7 @@ use results::script::{EventTrigger, ScriptedFault};
 use results::{Settings, Span};
 use serde_json::{Map, Value as Json, json};
 
+use super::nodes::as_kill;
 use super::{ddmin_nonempty, first_failing_reseeded, remove_kinds, reseeded, sweep_items};
 use crate::shrink::ddmin::ddmin;
 use crate::shrink::shrinker::Shrinker;
@@ -97,8 +98,8 @@ pub fn simplify_faults(shrinker: &Shrinker<'_>, mut best: Settings) -> Settings 
     best
 }
 
-/// Variants of a fault without a halt or crashes, with fewer targets or steps, with a simpler
-/// trigger, or with probability 1.
+/// Variants of a fault as a plain kill, without a halt or crashes, with fewer targets or steps, with a
+/// simpler trigger, or with probability 1.
 fn simplifications(fault: &ScriptedFault) -> Vec<ScriptedFault> {
     let with_param = |key: &str, value: Json| {
         let mut simpler = fault.clone();
@@ -106,7 +107,7 @@ fn simplifications(fault: &ScriptedFault) -> Vec<ScriptedFault> {
         simpler
     };
 
-    let mut variants = Vec::new();
+    let mut variants = Vec::from_iter(as_kill(fault));
     for key in nemesis::HALT_KEYS.iter().chain(&["crashes", nemesis::kinds::stall::BURSTS]) {
         let mut simpler = fault.clone();
         if simpler.params.remove(*key).is_some() {

@@ -64,6 +64,14 @@ pub fn is_restart(fault: &ScriptedFault) -> bool {
     matches!(Group::of_fault(&fault.kind), Some(Group::Kill | Group::Restart))
 }
 
+/// The kill that may stand for a fault of a disk, at which many products exit and restart.
+pub fn as_kill(fault: &ScriptedFault) -> Option<ScriptedFault> {
+    let is_of_disk = Group::of_fault(&fault.kind) == Some(Group::Disk);
+    is_of_disk.then(|| {
+        update!(ScriptedFault { kind: "kill-one".into(), params: Map::new(), ..fault.clone() })
+    })
+}
+
 /// Whether the scenario names Byzantine nodes, which a smaller cluster might not tolerate.
 pub fn has_fixed_size(scenario: &Settings) -> bool {
     matches!(scenario.byzantine, Some(ByzantineNodes::Named(_)))
