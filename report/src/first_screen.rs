@@ -70,6 +70,9 @@ impl Page<'_> {
                     pre .stack { (Lines(&stack.join("\n"))) }
                 } @else if let Some(check) = first.filter(|it| !has_proof(it)) {
                     (self.reason(check))
+                    @if let Some(expected) = meaning(&check.name).map(|it| it.expected).filter(|it| !it.is_empty()) {
+                        p .hint { "Expected: " (expected) "." }
+                    }
                 }
                 @for failure in &verdict.harness_failures {
                     p .warning { "Harness failure while " (Shown(&failure.during)) ": " (Shown(&failure.reason)) }

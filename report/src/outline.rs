@@ -116,7 +116,8 @@ impl Outline {
     }
 }
 
-pub(crate) fn seconds(ns: u64) -> String {
+/// A time of the run, to the millisecond.
+pub fn seconds(ns: u64) -> String {
     format!("{:.3} s", ns as f64 / 1e9)
 }
 

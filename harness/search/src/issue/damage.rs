@@ -119,6 +119,21 @@ pub fn title(check: &str, reason: &str, chars_max: usize) -> String {
     longest.map_or_else(|| cluster::words::truncate(&whole, chars_max), str::to_owned)
 }
 
+/// What a title needs besides its headline: the isolation level that was asked for, or the place of a hang.
+pub fn context(check: &results::Check, headline: &str) -> String {
+    let place =
+        results::evidence::Evidence::of(check).circumstance.filter(|it| it.starts_with("in "));
+    match place {
+        _ if check.name.parse::<checker::transactions::Isolation>().is_ok()
+            && !headline.contains(&check.name) =>
+        {
+            format!(", which violates {}", check.name)
+        }
+        Some(place) if !headline.contains(&place) => format!(", stuck {place}"),
+        _ => String::new(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -128,6 +143,17 @@ mod tests {
         let reason = "n1 has [1, 2], but n2 has [1, 2, 3, 4]. More.";
         assert_eq!(title("other", reason, 40), "n1 has [1, 2], but n2 has [1, 2, 3, 4]");
         assert_eq!(title("other", reason, 35), "n1 has [1, 2]");
+    }
+
+    #[test]
+    fn a_title_names_the_isolation_level_and_the_place_of_a_hang() {
+        let check = |name| results::Check::new(name, results::CheckVerdict::Violation, "");
+        let mut hang = check("liveness");
+        hang.add_evidence(|it| it.circumstance = Some("in store.Put".into()));
+
+        assert_eq!(context(&check("serializable"), "G2-item"), ", which violates serializable");
+        assert_eq!(context(&hang, "no progress"), ", stuck in store.Put");
+        assert_eq!(context(&check("linearizable"), "a stale read"), "");
     }
 
     #[test]

@@ -29,7 +29,7 @@ use judge::causes::{causes, findings};
 use judge::finding::Finding;
 use judge::signature::Signature;
 use judge::{KNOWN_BUGS, LIVENESS, REPLICAS};
-use report::outline::Outline;
+use report::outline::{Outline, seconds};
 use results::evidence::Evidence;
 use results::marks::RunTimes;
 use results::timeline::Subject;
@@ -93,7 +93,8 @@ impl Issue {
             .map(|it| format!(", after {it}"))
             .unwrap_or_default();
         let headline = damage::title(&check.name, reason, TITLE_CHARS);
-        let title = format!("{}: {headline}{after}", setup::product(run, &manifest));
+        let context = damage::context(check, &headline);
+        let title = format!("{}: {headline}{context}{after}", setup::product(run, &manifest));
 
         let mut head = format!(
             "# {}\n\nThe fault-injection tool whitewater found this. The steps below do not need it.\n",
@@ -295,10 +296,6 @@ pub fn keep(run: &RunDir, verdict: &RunVerdict) -> Result<(), results::Error> {
         results::write_atomically(&path, page.as_bytes())?;
     }
     Ok(())
-}
-
-fn seconds(ns: u64) -> String {
-    format!("{:.3} s", ns as f64 / 1e9)
 }
 
 /// Appends an introduction and a code block, unless there are no lines.
