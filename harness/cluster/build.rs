@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 /// Extensions of the files that are embedded.
-const SOURCES: [&str; 10] = ["go", "java", "lock", "md", "mod", "py", "rs", "sh", "sum", "toml"];
+const SOURCES: [&str; 11] =
+    ["go", "java", "lock", "md", "mod", "py", "rs", "sh", "sum", "toml", "xml"];
 /// Directories that builds and runs leave behind.
 const OUTPUTS: [&str; 3] = ["__pycache__", "results", "target"];
 

@@ -19,10 +19,14 @@ rm -rf new
 mvn -q -B dependency:copy-dependencies -DoutputDirectory=new -DexcludeGroupIds=ch.qos.logback
 mv new jars
 
-# A class data sharing archive halves the CPU time of a start. The JVM also runs without it.
+# A class data sharing archive halves the CPU time of a start. The JVM also runs without it. It needs one order of the jars,
+# which a wildcard does not have, so the class path must begin with jars/class-path.zip.
 command -v python3 >/dev/null || exit 0
 python3 - >classes <<'PYTHON'
 import glob, zipfile
+with zipfile.ZipFile("jars/class-path.zip", "w") as order:
+    names = "".join(f"  {jar.removeprefix('jars/')}\n" for jar in sorted(glob.glob("jars/*.jar")))
+    order.writestr(zipfile.ZipInfo("META-INF/MANIFEST.MF"), f"Manifest-Version: 1.0\nClass-Path: \n{names}")
 for prefix in "kafka", "zookeeper", "scala", "metrics", "jackson-core", "jackson-databind", "slf4j":
     for jar in glob.glob(f"jars/{prefix}*.jar"):
         for name in zipfile.ZipFile(jar).namelist():
@@ -31,6 +35,6 @@ for prefix in "kafka", "zookeeper", "scala", "metrics", "jackson-core", "jackson
 PYTHON
 jdk_classes=$(dirname "$(readlink -f "$(command -v java)")")/../lib/classlist
 [ ! -f "$jdk_classes" ] || cat "$jdk_classes" >>classes
-if java -Xshare:dump -XX:SharedClassListFile=classes -XX:SharedArchiveFile=new.jsa -cp "$PWD/jars/*" >dump.log 2>&1; then
+if java -Xshare:dump -XX:SharedClassListFile=classes -XX:SharedArchiveFile=new.jsa -cp "$PWD/jars/class-path.zip" >dump.log 2>&1; then
   mv -f new.jsa classes.jsa
 fi

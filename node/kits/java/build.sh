@@ -1,34 +1,51 @@
 #!/bin/sh
-# Compiles the node against the jars in lib/, and archives their classes, so that each start is cheaper.
+# Compiles the node against the dependencies of pom.xml and the jars in lib/: build.sh SOURCES OUTPUT [MAVEN-OPTION…]
+# Each of its two steps runs only if its inputs have changed.
 set -eu
-cd "$1"
-rm -rf target/new
-javac -XDstringConcat=inline -Xprefer:source -sourcepath . -cp 'lib/*' -d target/new Main.java
+sources=$1
+mkdir -p "$2"
+cd "$2"
+shift 2
 
-# An unchanged jar keeps its modification time, which the archive records.
-if ! diff -r target/new target/classes >/dev/null 2>&1; then
-  rm -rf target/classes target/classes.jsa
-  jar cfM target/node.jar -C target/new .
-  mv target/new target/classes
-fi
+# Succeeds if the step's inputs, on standard input, differ from those of its last success.
+is_outdated() {
+  cksum >"$1.new"
+  ! cmp -s "$1.new" "$1.done" && rm -f "$1.done"
+}
 
-# The archive needs one order of the jars, and that of a wildcard differs in lockstep.
-class_path=$1/target/node.jar
-for jar in lib/*.jar; do
-  [ ! -f "$jar" ] || class_path=$class_path:$1/$jar
-done
-printf -- '-cp "%s"\n' "$class_path" >target/classpath
-
-if java -Xshare:on -XX:SharedArchiveFile=target/classes.jsa -cp "$class_path" -version >/dev/null 2>&1 &&
-  [ -z "$(find lib -newer target/classes.jsa 2>/dev/null)" ]; then
-  exit 0
-fi
-
-{
-  cat "$(dirname "$(readlink -f "$(command -v java)")")/../lib/classlist" || true
-  for jar in target/node.jar lib/*.jar; do
-    [ ! -f "$jar" ] || jar tf "$jar" | sed -n '/^META-INF/d; s/\.class$//p'
+if { java -version 2>&1; pwd; echo "$@"; cat "$sources/pom.xml" "$sources"/lib/*.jar 2>/dev/null || true; } | is_outdated jars || [ ! -d jars ]; then
+  rm -rf jars classes.jsa node.done
+  mkdir jars
+  if grep -q '<dependency>' "$sources/pom.xml"; then
+    command -v mvn >/dev/null || { echo "Maven is needed for the dependencies in pom.xml: https://maven.apache.org" >&2; exit 1; }
+    mvn -q -B -f "$sources/pom.xml" "$@" dependency:copy-dependencies -DoutputDirectory="$PWD/jars" >&2
+  fi
+  for jar in "$sources"/lib/*.jar; do
+    [ ! -f "$jar" ] || cp "$jar" jars
   done
-} >target/classlist
-java -Xshare:dump -XX:SharedClassListFile=target/classlist -XX:SharedArchiveFile=target/classes.jsa -cp "$class_path" >target/dump.log 2>&1 ||
-  echo "the node starts without a class archive: see target/dump.log" >&2
+
+  # A class archive makes each start cheaper. It needs one order of the jars, which a wildcard does not have.
+  echo 'Class-Path: ' >manifest
+  : >classes
+  for jar in jars/*.jar; do
+    [ -f "$jar" ] || continue
+    printf '  %s\n' "${jar#jars/}" | sed 's/\([^ ]\) /\1%20/g' >>manifest
+    jar tf "$jar" | sed -n '/^META-INF/d; /^module-info/d; s/\.class$//p' >>classes
+  done
+  jar cfm jars/class-path.zip manifest
+  cat "$(dirname "$(readlink -f "$(command -v java)")")/../lib/classlist" classes >classlist || true
+  java -Xshare:dump -XX:SharedClassListFile=classlist -XX:SharedArchiveFile=classes.jsa -cp "$PWD/jars/class-path.zip" >dump.log 2>&1 ||
+    echo "the node starts without a class archive: see $PWD/dump.log" >&2
+  mv jars.new jars.done
+fi
+
+if find -L "$sources" -name results -prune -o -name '*.java' -exec cksum {} + | sort | is_outdated node || [ ! -f node.jar ]; then
+  rm -rf compiled
+  javac -XDstringConcat=inline -Xprefer:source -sourcepath "$sources" -cp 'jars/*' -d compiled "$sources/Main.java"
+  if (cd compiled && find . -name '*.class') | sed 's|^\./||; s/\.class$//' | grep -Fxf - classes >&2; then
+    echo "these classes are also in a jar, which comes first on the class path: put your build of that jar in lib/" >&2
+    exit 1
+  fi
+  jar cfM node.jar -C compiled .
+  mv node.new node.done
+fi

@@ -40,6 +40,7 @@ pub(super) const BUILT_IN: &[(&str, &str, &[File])] = systems! {
     "pysyncobj" in "adapters/pysyncobj",
     "openraft" in "adapters/openraft",
     "raft-rs" in "adapters/raft-rs",
+    "ratis" in "adapters/ratis",
     "omnipaxos" in "adapters/omnipaxos",
 };
 

@@ -1,0 +1,1 @@
+../../../kits/java/whitewater/Store.java
