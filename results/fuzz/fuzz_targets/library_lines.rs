@@ -11,14 +11,16 @@ mod system {
             EtcdRaft,
             RaftRs,
             HashicorpRaft,
+            Ratis,
+            Kraft,
         }
     }
 }
 
-use system::observer::Library::{EtcdRaft, HashicorpRaft, RaftRs};
+use system::observer::Library::{EtcdRaft, HashicorpRaft, Kraft, RaftRs, Ratis};
 
 libfuzzer_sys::fuzz_target!(|text: &str| {
-    for format in [EtcdRaft, RaftRs, HashicorpRaft] {
+    for format in [EtcdRaft, RaftRs, HashicorpRaft, Ratis, Kraft] {
         let (mut replica, mut reader) = (library::Replica::default(), library::Reader::default());
         let mut membership = library::Membership::new(format);
         for line in text.lines().filter_map(|line| reader.read(format, line)) {

@@ -40,6 +40,8 @@ pub enum Library {
     EtcdRaft,
     RaftRs,
     HashicorpRaft,
+    Ratis,
+    Kraft,
 }
 
 impl Library {
@@ -48,12 +50,19 @@ impl Library {
             Library::EtcdRaft => "etcd-raft",
             Library::RaftRs => "raft-rs",
             Library::HashicorpRaft => "hashicorp-raft",
+            Library::Ratis => "ratis",
+            Library::Kraft => "kraft",
         }
     }
 
-    /// Whether the line of this event may precede the fsync. hashicorp/raft counts only a stored vote.
+    /// Whether the line of this event may precede the fsync. hashicorp/raft counts only a stored vote,
+    /// and Ratis and KRaft log a vote after they have stored it.
     pub fn is_early(self, event: &str) -> bool {
-        self != Library::HashicorpRaft || event != "leader"
+        match self {
+            Library::EtcdRaft | Library::RaftRs => true,
+            Library::HashicorpRaft => event != "leader",
+            Library::Ratis | Library::Kraft => event != "leader" && event != "vote",
+        }
     }
 
     /// The trace events that its lines give.
@@ -63,6 +72,8 @@ impl Library {
                 &["leader", "step", "current", "trunc", "vote", "ballot", "commit"]
             }
             Library::HashicorpRaft => &["leader", "step", "current", "trunc"],
+            Library::Ratis => &["leader", "step", "current", "vote"],
+            Library::Kraft => &["leader", "step", "current", "trunc", "vote"],
         }
     }
 }

@@ -3,6 +3,9 @@
 //! The formats are those of `raft.go` and `node.go` in etcd 3.1 to 3.7, of `raft.rs` in raft-rs 0.6
 //! and 0.7, and of `raft.go` and `api.go` in hashicorp/raft 1.0 to 1.8.
 
+mod kraft;
+mod ratis;
+
 use protocol::NodeId;
 
 use super::{End, Grant, Line, Says};
@@ -20,6 +23,8 @@ pub fn parse(library: Library, text: &str) -> Option<Line> {
         Library::EtcdRaft => etcd_raft(text),
         Library::RaftRs => raft_rs(text),
         Library::HashicorpRaft => hashicorp_raft(text),
+        Library::Ratis => ratis::parse(text),
+        Library::Kraft => kraft::parse(text),
     }
 }
 
@@ -31,7 +36,7 @@ pub fn is_unreadable(text: &str) -> bool {
 
 /// The library that has printed a line, if the line is characteristic of one.
 pub fn recognise(text: &str) -> Option<Library> {
-    [Library::RaftRs, Library::EtcdRaft, Library::HashicorpRaft]
+    [Library::RaftRs, Library::EtcdRaft, Library::HashicorpRaft, Library::Ratis, Library::Kraft]
         .into_iter()
         .find(|it| parse(*it, text).is_some_and(|line| line.own.is_some() || line.logger.is_some()))
 }
@@ -171,6 +176,11 @@ fn bare(term: Option<u64>, says: Says) -> Line {
     Line { own: None, group: None, logger: None, term, peers: Vec::new(), says }
 }
 
+/// The answer of a replica whose line shows only for whom it has voted.
+fn votes_for(candidate: NodeId) -> Says {
+    Says::Answers { held: candidate.clone(), grant: Some(Grant { candidate, ends: None }) }
+}
+
 fn start(text: &str, group: Option<String>) -> Option<Line> {
     let (term, commit) = (number(key(text, "term")?)?, number(key(text, "commit")?));
     let is_blank = term <= if group.is_some() { SPLIT_TERM } else { 1 };
@@ -195,8 +205,7 @@ fn conflict(text: &str) -> Option<Line> {
 fn answer(text: &str, is_pre: bool) -> Option<(Says, NodeId)> {
     let rest = after(after(text, "[logterm: ")?, ", vote: ")?;
     let candidate = id_before(rest, " [logterm: ")?;
-    let grant =
-        Grant { candidate: candidate.clone(), own_end: end(text)?, candidate_end: end(rest)? };
+    let grant = Grant { candidate: candidate.clone(), ends: Some([end(text)?, end(rest)?]) };
     let grant = (rest.contains("] cast ") && !is_pre).then_some(grant);
     Some((Says::Answers { held: id(word(rest))?, grant }, candidate))
 }

@@ -1,4 +1,4 @@
-//! Reads the lines that etcd-raft, raft-rs and hashicorp/raft log by default.
+//! Reads the lines that etcd-raft, raft-rs, hashicorp/raft, Ratis and KRaft log by default.
 //!
 //! These lines show terms, elections and, in part, votes. Some Raft invariants can thus be checked
 //! on an unmodified product that embeds such a library. Runs use this module, and so does
@@ -73,6 +73,6 @@ pub enum Says {
 #[derive(Debug)]
 pub struct Grant {
     pub candidate: NodeId,
-    own_end: End,
-    candidate_end: End,
+    /// The ends of the voter's log and of the candidate's, if the line has them.
+    ends: Option<[End; 2]>,
 }

@@ -86,6 +86,7 @@ impl Replica {
             Says::Starts { commit: Some(idx), .. } => {
                 vec![json!({ "ev": "current" }), json!({ "ev": "commit", "idx": idx })]
             }
+            Says::Starts { .. } if line.term.is_some() => vec![json!({ "ev": "current" })],
             Says::Becomes("candidate") => {
                 self.vote.clone_from(&line.own);
                 vec![
@@ -102,13 +103,15 @@ impl Replica {
             }
             Says::Answers { held, grant } => {
                 let mut events = vec![json!({ "ev": "current", "vote": name(held) })];
-                if let Some(Grant { candidate, own_end, candidate_end }) = grant {
+                if let Some(Grant { candidate, ends }) = grant {
                     self.vote = Some(candidate.clone());
-                    events.push(json!({
-                        "ev": "vote", "granted": true, "pre": false, "cand": name(candidate),
-                        "last": own_end.index, "last_term": own_end.term,
-                        "cand_last_idx": candidate_end.index, "cand_last_term": candidate_end.term,
-                    }));
+                    let mut vote = json!({ "ev": "vote", "granted": true, "pre": false, "cand": name(candidate) });
+                    if let Some([own, its]) = ends {
+                        (vote["last"], vote["last_term"]) = (own.index.into(), own.term.into());
+                        (vote["cand_last_idx"], vote["cand_last_term"]) =
+                            (its.index.into(), its.term.into());
+                    }
+                    events.push(vote);
                 }
                 events
             }

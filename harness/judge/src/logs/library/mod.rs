@@ -132,7 +132,7 @@ impl Records {
         for record in &self.all {
             let member = match self.library {
                 Library::HashicorpRaft => addresses.get(&writer(record)).copied(),
-                Library::EtcdRaft | Library::RaftRs => record.line.own.as_ref(),
+                _ => record.line.own.as_ref(),
             };
             let member = member.cloned().unwrap_or_else(|| NodeId::new(writer(record)));
             groups.entry(&record.line.group).or_default().entry(member).or_default().push(record);

@@ -267,3 +267,72 @@ proptest! {
         prop_assert_ne!(judge(EtcdRaft, &logs).map(|it| it.verdict), Some(Violation), "{:?}", logs);
     }
 }
+
+#[test]
+fn ratis_shows_leaders_votes_and_terms_of_each_group() {
+    let line = |id: &str, text: &str| format!("[n9@group-0F-Timer] INFO {id}@group-0A{text}");
+    let role = |id, change: &str, term: u64| {
+        line(id, &format!(": changes role from {change} at term {term} for x"))
+    };
+    let start = |id, term| {
+        let members = line(
+            id,
+            ": start as a follower, conf=conf: {index: 0, cur=peers:[a|a:1, b|b:1, c|c:1]|listeners:[], old=null}",
+        );
+        format!("{members}; {}", role(id, "     null to FOLLOWER", term))
+    };
+    let won = |id| log(1, &format!("{}; {}", start(id, 3), role(id, "CANDIDATE to LEADER", 4)));
+    let votes = |minute, term, candidate: &str| {
+        let vote = format!(
+            " replies to ELECTION vote request: x. Peer's state: c@group-0A:t4, leader=null, voted={candidate}, raftlog=x"
+        );
+        log(minute, &format!("{}; {}", start("c", term), line("c", &vote)))
+    };
+
+    expect(Library::Ratis, &[won("a"), votes(1, 3, "a")], Valid, "term 4: a");
+    expect(Library::Ratis, &[won("a"), won("b")], Violation, "two-leaders");
+    expect(Library::Ratis, &[won("a"), won("b").replace("-0A", "-0B")], Unknown, "one member");
+    expect(
+        Library::Ratis,
+        &[won("a"), votes(1, 3, "a") + &votes(2, 4, "b")],
+        Violation,
+        "election-safety",
+    );
+    expect(
+        Library::Ratis,
+        &[won("a") + &log(2, &start("a", 3)), votes(1, 3, "a")],
+        Violation,
+        "back in term 3",
+    );
+}
+
+#[test]
+fn kraft_shows_leaders_and_votes_in_the_formats_of_several_releases() {
+    let node = |id: u32, states: &[&str]| {
+        let line = |it: &&str| format!("[RaftManager id={id}] Completed transition to {it}");
+        log(1, &Vec::from_iter(states.iter().map(line)).join("; "))
+    };
+    let start = "UnattachedState(epoch=3, leaderId=OptionalInt.empty, votedKey=Optional.empty, voters=[1, 2, 3]) from null";
+    let leader = "Leader(localVoterNode=VoterNode(voterKey=ReplicaKey(id=1)), epoch=4, epochStartOffset=7) from CandidateState(epoch=4)";
+    let follows = |id| {
+        format!("FollowerState(fetchTimeoutMs=2000, epoch=4, leaderId={id}, voters=[1, 2, 3])")
+    };
+    let vote = "Unattached(epoch=4, votedKey=ReplicaKey(id=1, directoryId=x), voters=[1, 2, 3]) from Unattached(epoch=4)";
+    let again = "Voted(epoch=4, votedId=3, voters=[1, 2, 3])";
+
+    let winner = node(1, &[start, leader]);
+    expect(
+        Library::Kraft,
+        &[winner.clone(), node(2, &[start, vote, &follows(1)])],
+        Valid,
+        "term 4: 1",
+    );
+    expect(
+        Library::Kraft,
+        &[winner.clone(), node(2, &[start, &follows(3)])],
+        Violation,
+        "two-leaders",
+    );
+    let restarted = node(2, &[start, vote]) + &node(2, &[start, again]).replace(" 03:01", " 03:02");
+    expect(Library::Kraft, &[winner, restarted], Violation, "election-safety");
+}
