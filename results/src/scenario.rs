@@ -252,6 +252,8 @@ scenario_keys! {
         situation: Option<String>,
         /// Whether a node name that has stood for the leader keeps its node in the rest of the script.
         keep_roles: Option<bool>,
+        /// Whether a JVM runs copies of its classes that have sites. Default: if the run uses sites.
+        jvm_sites: Option<bool>,
     }
 }
 

@@ -93,6 +93,7 @@ fn with_keys(scenario: &Settings, comments: &[String], keys: &[&str]) -> String 
         ("min_ok_fraction", json!(scenario.min_ok_fraction)),
         ("situation", json!(scenario.situation)),
         ("keep_roles", json!(scenario.keep_roles)),
+        ("jvm_sites", json!(scenario.jvm_sites)),
         ("mark", json!(scenario.mark)),
     ] {
         line(&mut out, key, &value);

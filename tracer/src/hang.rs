@@ -31,6 +31,9 @@ pub struct Task {
     pub obstacle: Obstacle,
     /// The address of the lock for which it waits.
     pub lock: Option<u64>,
+    /// The call in which it took a lock that others wait for, if their waits end at this task or
+    /// form a cycle with it. Only a JVM tells that.
+    pub holder: Option<Frame>,
     /// The innermost first. Empty for stripped, interpreted or generated code.
     pub frames: Vec<Frame>,
 }

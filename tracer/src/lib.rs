@@ -53,6 +53,9 @@ mod disk_fault;
 #[doc(hidden)]
 pub mod hang;
 pub mod inspect;
+#[doc(hidden)]
+#[cfg_attr(not(target_arch = "x86_64"), expect(dead_code, reason = "only the tracer makes copies"))]
+pub mod jvm;
 pub mod limits;
 mod namespaces;
 #[doc(hidden)]

@@ -12,6 +12,7 @@ mod rejections;
 mod service;
 mod start;
 mod states;
+mod uncaught_error;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
@@ -37,6 +38,7 @@ pub use start::{OMITTED, Start, suggests_secret};
 pub use states::{
     ActionResults, DifferingField, Divergence, FinalState, StateResults, Unrestored, record_attempt,
 };
+pub use uncaught_error::UncaughtError;
 
 /// The error in the history for a command that was killed so that an `eventually_` command
 /// could run, or because it is an entrypoint.
@@ -251,7 +253,16 @@ pub struct Internal {
     /// Absent in old runs; see [`Quirks`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silences: Option<Silences>,
-    /// At the end of a traced run that seemed stuck. A node's likeliest cause comes first.
+    /// Whether JVMs may get sites, and are asked for thread dumps; see [`Quirks`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub examines_jvms: bool,
+    /// The errors of a JVM that are violations if they end a thread. Empty in old runs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub forbidden_errors: Vec<UncaughtError>,
+    /// The length of each log before its JVM was asked for a thread dump.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub log_bytes_before_dump: BTreeMap<NodeId, u64>,
+    /// At the end of a run that seemed stuck. A node's likeliest cause comes first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stacks: Vec<Stack>,
     /// Absent in old runs; see [`Quirks`].

@@ -9,6 +9,7 @@ use std::process::{Child, Command, Stdio};
 use cluster::system::{self, Places, Sites, System};
 use results::scenario::Overrides;
 use serde_json::{Value as Json, json};
+use tracer::jvm::is_jar;
 use tracer::symbols::{Image, NoSites, Scope};
 
 /// The sites whose name contains `pattern`. Sites outside the scope are listed only if no site
@@ -20,7 +21,10 @@ pub fn rows(
 ) -> Result<Vec<Json>, String> {
     let (sites, programs) = match system {
         Some(name) => of_system(name, binary)?,
-        None => (Sites::default(), binary.into_iter().map(PathBuf::from).collect()),
+        None => {
+            let jars = binary.into_iter().flat_map(|it| tracer::jvm::jars_below(it.as_ref()));
+            (Sites::default(), binary.into_iter().map(PathBuf::from).chain(jars).collect())
+        }
     };
     let scope = sites.scope(Vec::from_iter((!pattern.is_empty()).then(|| pattern.to_owned())));
     let (mut rows, mut reasons) = (Vec::new(), Vec::new());
@@ -30,7 +34,8 @@ pub fn rows(
             Err(why) => reasons.push(format!("{} {why}{}", program.display(), advice(&why))),
         }
     }
-    let libraries: BTreeSet<PathBuf> = programs.iter().flat_map(|it| libraries_of(it)).collect();
+    let libraries: BTreeSet<PathBuf> =
+        programs.iter().filter(|it| !is_jar(it)).flat_map(|it| libraries_of(it)).collect();
     rows.extend(libraries.iter().flat_map(|it| rows_of(it, &scope, pattern)).flatten());
     match reasons.len() == programs.len() && rows.is_empty() {
         true => Err(format!("no sites: {}", reasons.join("\n"))),
@@ -70,7 +75,9 @@ fn advice(why: &NoSites) -> &'static str {
             "; if it only starts the product, name the product's executable with --binary"
         }
         NoSites::Stripped => "; give --binary a build with symbols, and with -g for source lines",
-        NoSites::Interpreter => "; the `pause` faults stop a whole node instead",
+        NoSites::Interpreter => {
+            "; for a JVM, name the product's jar or its directory with --binary"
+        }
         _ => "",
     }
 }
@@ -108,7 +115,8 @@ fn of_system(name: &str, binary: Option<&str>) -> Result<(Sites, BTreeSet<PathBu
             false => system.find_program(&name, &places)?.canonicalize().ok(),
         }
     });
-    let programs: BTreeSet<PathBuf> = programs.filter(|it| it.is_file()).collect();
+    let mut programs: BTreeSet<PathBuf> = programs.filter(|it| it.is_file()).collect();
+    programs.extend(system.class_path(&places));
     if programs.is_empty() {
         return Err(format!("cannot find the program of system {name}: name it with --binary"));
     }

@@ -14,7 +14,7 @@ use crate::test_commands::{ASK, script};
 
 const RUN: &str = "run s.toml --system own.toml --mode lockstep --seed 1 --min-ok 1";
 
-/// A scene whose `own.toml` is the reference Raft. It has no code sites, like a JVM.
+/// A scene whose `own.toml` is the reference Raft. It has no code sites, like an interpreter.
 fn product(name: &str) -> Option<Scene> {
     let scene = Scene::new(name);
     let timing = "timing = { election_timeout_ms_min = 100, election_timeout_ms_max = 200 }";

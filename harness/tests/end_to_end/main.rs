@@ -52,6 +52,7 @@ mod hangs;
 mod histories;
 mod interrupted;
 mod isolation_levels;
+mod jvm;
 mod kits;
 mod known_failures;
 mod lockstep;

@@ -52,7 +52,7 @@ pub(super) fn enter(
     mount_private_shm(named).map_err(failed("mount a private /dev/shm"))?;
     for (source, target) in mounts {
         // Mount points are created only in the host's own root.
-        let is_own = target.parent() == Some(Path::new("/")) || target == Path::new(MACHINE);
+        let is_own = [Some(Path::new("/")), Path::new(MACHINE).parent()].contains(&target.parent());
         let bound = match is_own {
             true => source.bind_creating(target),
             false if target == Path::new(SDK_LIBRARY) => source.provide_sdk_library(),

@@ -188,6 +188,8 @@ impl Machine {
         let mount_points = hides_computer.then(|| own.clone());
         program.folders.extend_from_slice(&self.kernel.view.mounts);
         let mounts = self.mounts_of(&program, image);
+        let image = self.mount_copies(&mut program, image);
+        let image = image.as_ref();
 
         let HostState { name: hostname, address, .. } = &self.kernel.hosts[host];
         let streams = program.descriptors.iter().filter_map(|it| inode_of(it).ok()).collect();

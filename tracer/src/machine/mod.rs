@@ -4,6 +4,7 @@ pub(crate) mod api;
 mod commands;
 pub(crate) mod courier;
 mod debugging;
+mod jvm;
 mod sites;
 mod slice;
 mod stacks;

@@ -71,7 +71,7 @@ fn task(id: u64, obstacle: Obstacle, lock: Option<u64>, calls: &[Call]) -> Optio
     };
     let own = callers.iter().filter(|it| it.is_own).cloned();
     let frames = own.map(|Call { function, file, line, .. }| hang::Frame { function, file, line });
-    Some(Task { id, is_goroutine: false, obstacle, lock, frames: frames.collect() })
+    Some(Task { id, is_goroutine: false, obstacle, lock, holder: None, frames: frames.collect() })
 }
 
 fn of_native(thread: Pid, candidates: &[Candidate]) -> Vec<Task> {

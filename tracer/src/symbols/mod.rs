@@ -7,6 +7,7 @@ mod changes;
 mod code;
 pub(crate) mod frames;
 mod go;
+mod jvm;
 pub(crate) mod native;
 
 use std::cmp::Reverse;
@@ -23,6 +24,7 @@ pub use self::changes::changes;
 pub(crate) use self::go::draws::{GoDraws, Runtime};
 pub(crate) use self::go::stacks::{GoStacks, go_stacks};
 pub use crate::changes::{Changed, Changes, Incomparable};
+use crate::jvm::Selection;
 
 /// Selects the code that has sites.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -36,6 +38,14 @@ pub struct Scope {
     pub only: Vec<String>,
     /// Names of sites that are needed wherever they are, as for [`Image::find`].
     pub named: Vec<String>,
+}
+
+impl Scope {
+    /// A JVM's classes are rewritten before any site is named, so `named` adds none of them.
+    #[doc(hidden)]
+    pub fn of_classes(&self) -> Selection {
+        Selection::new(&self.only, &self.include, &self.exclude)
+    }
 }
 
 /// The position of a site in its function.
@@ -296,11 +306,17 @@ fn merge(mut candidates: Vec<Candidate>) -> Vec<Site> {
 }
 
 impl Image {
-    /// Reads the sites of `file`, which programs know as `path`. This moves the file's offset.
+    /// Reads the sites of `file`, which programs know as `path`. This moves the file's offset. For a
+    /// jar or a directory of classes, they are the sites of its rewritten copy.
     ///
     /// # Errors
     /// It has none.
     pub fn read(file: &File, path: &Path, scope: &Scope) -> Result<Image, NoSites> {
+        if crate::jvm::is_jar(path) || file.metadata()?.is_dir() {
+            let sites = merge(jvm::read_classes(path, scope)?);
+            return Ok(Image { path: path.to_owned(), sites, go: None });
+        }
+
         // The ELF parser does not distinguish I/O errors from corruption, so try a read first.
         file.read_at(&mut [0], 0)?;
         let cache = ReadCache::new(file);
@@ -313,6 +329,8 @@ impl Image {
         // code and goroutines as threads.
         let (candidates, go) = if is_go(&elf) {
             go::read(&elf, &filter)?
+        } else if let Some(candidates) = jvm::read_library(&elf) {
+            (candidates, None)
         } else {
             (native::read(&elf, path, &filter)?, None)
         };

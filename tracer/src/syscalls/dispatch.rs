@@ -31,7 +31,7 @@ use crate::syscalls::time::{
     sys_nanosleep, sys_time,
 };
 use crate::syscalls::write::{sys_copy, sys_splice, sys_write};
-use crate::syscalls::{aio, direct, files, ipc, mmap, stat, sync, timers, users};
+use crate::syscalls::{aio, classes, direct, files, ipc, mmap, stat, sync, timers, users};
 
 /// Whether the scheduler may preempt a thread at the entry of this syscall.
 pub(crate) fn is_preemption_point(r: &Registers) -> bool {
@@ -54,7 +54,7 @@ pub(crate) fn handle_syscall(kernel: &mut Kernel, at: usize) -> Result<bool, Tra
         Class::Unsupported(errno) => unsupported(kernel, at, &r, errno),
         // The program's own seccomp filter has asked for the stop.
         Class::Native | Class::Observed => Action::Passthrough,
-        Class::Emulated | Class::Filtered => direct::substitute(kernel, at, r, dispatch)?,
+        Class::Emulated | Class::Filtered => dispatch_with_substitute(kernel, at, r)?,
     };
     kernel.scheduler[at].ready_in = None;
     let is_attempt = matches!(next, Action::Retry(..));
@@ -82,6 +82,31 @@ fn unsupported(kernel: &mut Kernel, at: usize, r: &Registers, errno: Option<Errn
     let what = format!("called {}, which is unsupported ({effect})", name_of(r.number()));
     kernel.caveat(at, what, errno.is_none());
     errno.map_or(Action::Passthrough, Action::error)
+}
+
+/// Some syscalls run with another argument, and the thread then gets its own back.
+fn dispatch_with_substitute(
+    kernel: &mut Kernel,
+    at: usize,
+    r: Registers,
+) -> Result<Action, TraceError> {
+    let Some((index, value)) = classes::substitute(kernel, at, &r)?.or(direct::substitute(&r))
+    else {
+        return dispatch(kernel, at, r);
+    };
+
+    let changed = r.with_arg(index, value);
+    Ok(match dispatch(kernel, at, changed)? {
+        Action::Passthrough => {
+            kernel.execute(at, &r, changed)?.map_or(Action::Exited, |_| Action::Done)
+        }
+        Action::Done => {
+            let after = kernel.scheduler[at].registers()?;
+            kernel.scheduler[at].set_registers(after.with_arg(index, r.arg(index)))?;
+            Action::Done
+        }
+        other => other,
+    })
 }
 
 fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, TraceError> {

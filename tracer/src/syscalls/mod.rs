@@ -3,6 +3,7 @@
 mod action;
 pub(crate) mod aio;
 mod buffers;
+mod classes;
 mod direct;
 mod disk_faults;
 pub(crate) mod dispatch;

@@ -60,6 +60,9 @@ pub struct Stack {
     /// The address of the lock for which the first waits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lock: Option<u64>,
+    /// See [`tracer::hang::Task::holder`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holder: Option<Frame>,
     /// The frames of the first.
     pub frames: Vec<Frame>,
 }

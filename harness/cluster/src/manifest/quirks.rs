@@ -79,6 +79,8 @@ pub struct Quirks {
     pub undelayed_clock_loops: bool,
     /// With `availability`, partial partitions are not drawn, whatever the system file now promises.
     pub no_partial_partitions: bool,
+    /// A JVM has no sites and no stacks, and the death of its threads is no violation.
+    pub opaque_jvms: bool,
 }
 
 impl Manifest {
@@ -120,6 +122,7 @@ impl Manifest {
             unlimited_duplicates: predates_quorum,
             undelayed_clock_loops: predates_quorum,
             no_partial_partitions: availability.is_some_and(|terms| !terms.partial_partitions),
+            opaque_jvms: !self.internal.examines_jvms,
         }
     }
 

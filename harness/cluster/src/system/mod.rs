@@ -14,6 +14,7 @@ mod build;
 mod built_in;
 mod byzantine;
 pub mod cache;
+mod class_path;
 mod client;
 mod command_lines;
 mod compose;
@@ -234,6 +235,9 @@ pub struct System {
     /// Strings whose appearance in a node's log is a violation.
     #[serde(default)]
     pub alarms: Vec<String>,
+    /// The errors of a JVM that may end a thread without a violation.
+    #[serde(default)]
+    pub allow_uncaught: Vec<crate::manifest::UncaughtError>,
     /// Open upstream bugs.
     #[serde(default)]
     pub known_bug: Vec<KnownBug>,

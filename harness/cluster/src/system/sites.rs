@@ -21,6 +21,11 @@ pub struct Sites {
 }
 
 impl Sites {
+    /// The methods of a JVM that get sites.
+    pub fn of_classes(&self) -> tracer::jvm::Selection {
+        tracer::jvm::Selection::new(&self.only, &self.include, &self.exclude)
+    }
+
     /// The tracer's scope for these prefixes. Sites in `named` are included regardless of them.
     #[cfg(target_arch = "x86_64")]
     pub fn scope(&self, named: Vec<String>) -> tracer::symbols::Scope {

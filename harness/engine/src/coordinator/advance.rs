@@ -25,7 +25,7 @@ impl Coordinator {
             | Phase::Healing { until }
             | Phase::Restoring { until }
             | Phase::Settling { until }
-            | Phase::Sampling { until }
+            | Phase::Sampling { until, .. }
             | Phase::Stopping { until, .. } => Some(*until),
             // After the deadline no operation is invoked, and pending ones have their own timeouts.
             Phase::FinalReads { until, .. } => Some(*until).filter(|until| *until > now),

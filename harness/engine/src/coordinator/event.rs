@@ -258,6 +258,8 @@ pub enum Action {
     Survey(bool),
     /// Record the threads that spin or wait for a lock, and did so at the previous sample too.
     SampleStacks,
+    /// Asks each JVM for a thread dump, which the next `SampleStacks` reads.
+    DumpThreads,
     /// Hold the thread of the latest `Reached`; answered by `Stalled`.
     Stall { node: NodeId, fault: FaultId },
     /// Release the thread that this stall holds.

@@ -48,7 +48,7 @@ pub(super) enum Phase {
     /// Unanswered commands of `[api]` are repeated. Any earlier, they could overwrite a difference.
     Concluding,
     /// Between the two samples of the stacks.
-    Sampling { until: Nanos },
+    Sampling { until: Nanos, is_dump_due: bool },
     /// Nodes are stopped: with SIGTERM, or with SIGKILL if `killing`.
     Stopping { until: Nanos, killing: bool },
     /// The run is over, or has not begun.
@@ -105,7 +105,12 @@ impl Coordinator {
             Phase::FinalReads { .. } => self.await_final_reads(now, out),
             Phase::Comparing => self.await_comparison(now, out),
             Phase::Concluding => self.await_retries(now, out),
-            Phase::Sampling { until } if now >= until => {
+            Phase::Sampling { until, is_dump_due: true } if now >= until => {
+                out.push(Action::DumpThreads);
+                let until = now.saturating_add(nanos(limits::DUMP_TIME));
+                Some(Phase::Sampling { until, is_dump_due: false })
+            }
+            Phase::Sampling { until, .. } if now >= until => {
                 out.push(Action::SampleStacks);
                 Some(self.begin_stop(now, Ending::Completed, out))
             }
@@ -417,7 +422,13 @@ impl Coordinator {
             return self.begin_stop(now, Ending::Completed, out);
         }
         out.push(Action::SampleStacks);
-        Phase::Sampling { until: now.saturating_add(nanos(limits::SAMPLE_INTERVAL)) }
+
+        let (is_dump_due, mut wait) = (!self.quirks.opaque_jvms, limits::SAMPLE_INTERVAL);
+        if is_dump_due {
+            out.push(Action::DumpThreads);
+            wait -= limits::DUMP_TIME;
+        }
+        Phase::Sampling { until: now.saturating_add(nanos(wait)), is_dump_due }
     }
 
     fn await_exits(

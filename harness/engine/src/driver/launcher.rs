@@ -60,6 +60,8 @@ pub struct Launcher {
     pub observe: Option<cluster::observe::Settings>,
     /// Whether the clocks of nodes can be set in real time.
     pub sets_clocks: bool,
+    /// Whether JVMs get sites, unless that depends on the run's faults.
+    pub jvm_sites: Option<bool>,
     /// Edits messages in transit. Traced lockstep over TCP does not support it.
     pub rewrite: Option<cluster::net::Rewrite>,
 }

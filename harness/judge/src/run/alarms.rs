@@ -1,5 +1,5 @@
 //! `log-alarms`: no node logs a line that the system file forbids, such as a panic, or reports a
-//! data race. The same scan finds the uncaught exceptions that nodes survived.
+//! data race, or loses a thread of its JVM to a fatal error. The same scan finds the uncaught exceptions that nodes survived.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -7,8 +7,8 @@ use std::fs::File;
 use std::hash::BuildHasher as _;
 use std::io::{BufRead as _, BufReader, Read as _};
 
-use cluster::host::crash_log::{self, Race};
-use cluster::manifest::Manifest;
+use cluster::host::crash_log::{self, Race, java};
+use cluster::manifest::{Manifest, UncaughtError};
 use cluster::system::test_commands::ENTRYPOINT;
 use protocol::NodeId;
 use results::assertions::CLIENT_PROGRAM;
@@ -101,15 +101,25 @@ struct Collector {
     seen: FxHashMap<u64, Signature>,
     /// The latest alarm, and its lines so far.
     open: Option<(Alarm, Vec<String>)>,
+    /// That alarm is the death of a thread, and counts only if its stack trace has one of these.
+    needs_error: Option<Vec<UncaughtError>>,
 }
 
 impl Collector {
-    fn alarm(&mut self, node: &NodeId, line: u64, offset: u64, text: &str) {
+    fn alarm(
+        &mut self,
+        node: &NodeId,
+        line: u64,
+        offset: u64,
+        text: &str,
+        needs_error: Option<&[UncaughtError]>,
+    ) {
         // An alarm may continue the previous crash report, such as `Caused by: …Exception`, or a
         // second panic in a deferred function.
         let is_open =
             |report: &[String]| report.len() < REPORT_LINES && crash_log::continues(report, text);
         if self.open.as_ref().is_some_and(|(_, report)| is_open(report))
+            && self.needs_error.is_none()
             && Race::start(text).is_none()
         {
             self.count += 1;
@@ -129,6 +139,7 @@ impl Collector {
             cause: String::new(),
         };
         self.open = Some((alarm, vec![text.to_owned()]));
+        self.needs_error = needs_error.map(<[_]>::to_vec);
     }
 
     /// Appends a line to the crash report of the latest alarm.
@@ -140,6 +151,12 @@ impl Collector {
 
     fn close(&mut self) {
         let Some((mut alarm, report)) = self.open.take() else { return };
+        if let Some(errors) = self.needs_error.take()
+            && !java::chain(&report).filter_map(UncaughtError::of).any(|it| errors.contains(&it))
+        {
+            return;
+        }
+
         self.count += 1;
         if self.shown.len() - self.repeats >= SIGNATURES_MAX {
             self.is_full = true;
@@ -181,6 +198,9 @@ impl Collector {
         );
         message.retain(|char| !char.is_ascii_digit());
 
+        if self.count <= SHOWN_MAX {
+            alarm.aliases.extend(Signature::released_of_alarm(report));
+        }
         let hash = FxBuildHasher.hash_one((message, place));
         alarm.signature = match self.count <= SHOWN_MAX {
             true => Signature::of_alarm(report),
@@ -192,27 +212,29 @@ impl Collector {
 /// Scans the logs of the correct nodes, and the output of the tests' entrypoint. `None` if the
 /// system file has no `alarms`, nothing reported a race, and the entrypoint did not panic.
 pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<Checked> {
-    let alarms = |text: &str| {
+    let alarms = |_: &str, text: &str| {
         manifest.alarms.iter().find_map(|alarm| text.find(alarm)).or_else(|| Race::start(text))
     };
+    let forbidden = &manifest.internal.forbidden_errors;
     let (mut logs, mut unread) = (Vec::new(), None);
-    let mut scan = |node: &NodeId, label: &str, find: Find<'_>| {
+    let mut scan = |node: &NodeId, label: &str, find: Find<'_>, errors: &[UncaughtError]| {
         if let Some(why) = damage.of_file(&run.node_log(node)) {
             unread.get_or_insert(why.to_owned());
         }
         let mut collector = Collector::default();
-        if let Err(error) = scan_log(run, manifest, (node, label), find, &mut collector) {
+        if let Err(error) = scan_log(run, manifest, (node, label), (find, errors), &mut collector) {
             unread.get_or_insert(format!("the log of {node} cannot be read: {error}"));
         }
         logs.push(collector);
     };
-    manifest.correct_nodes().iter().for_each(|node| scan(node, "", &alarms));
+    manifest.correct_nodes().iter().for_each(|node| scan(node, "", &alarms, forbidden));
 
     // Scan only the entrypoint's lines. Test commands quote the errors of nodes in their output,
     // and are judged by their exit status instead.
     if manifest.internal.commands.is_some() && !manifest.quirks().no_service_evidence {
-        let find = |text: &str| alarms(text).or(crash_log::is_panic(text).then_some(0));
-        scan(&CLIENT_PROGRAM.into(), &format!("{ENTRYPOINT}#0: "), &find);
+        let find =
+            |_: &str, text: &str| alarms("", text).or(crash_log::is_panic(text).then_some(0));
+        scan(&CLIENT_PROGRAM.into(), &format!("{ENTRYPOINT}#0: "), &find, &[]);
     }
     if manifest.alarms.is_empty() && logs.iter().all(|it| it.count == 0) {
         return None;
@@ -255,7 +277,11 @@ fn findings(run: &RunDir, logs: Vec<Collector>) -> Vec<Finding> {
 /// ends a thread silently, but it proves no violation. Nor do some reports of ThreadSanitizer.
 pub fn exceptions(run: &RunDir, manifest: &Manifest) -> Vec<String> {
     let mut collector = Collector::default();
-    let find = |text: &str| (crash_log::is_uncaught(text) || Race::is_suggested(text)).then_some(0);
+    let find = |previous: &str, text: &str| {
+        // An executor catches an error, so that its thread lives on.
+        let is_of_java = java::ends_thread(previous, text) || UncaughtError::of(text).is_some();
+        (crash_log::is_uncaught(text) || is_of_java || Race::is_suggested(text)).then_some(0)
+    };
     let has_crashed = |node: &&NodeId| {
         let mut children = manifest.internal.child_crashes.iter().filter(|it| it.excuse.is_none());
         manifest.exits.iter().any(|it| it.node == **node)
@@ -263,7 +289,7 @@ pub fn exceptions(run: &RunDir, manifest: &Manifest) -> Vec<String> {
     };
     for node in manifest.correct_nodes().iter().filter(|node| !has_crashed(node)) {
         // `log-alarms` and `completed` report an unreadable log.
-        let _ = scan_log(run, manifest, (node, ""), &find, &mut collector);
+        let _ = scan_log(run, manifest, (node, ""), (&find, &[]), &mut collector);
     }
     let mut seen = BTreeSet::new();
     let distinct = collector.shown.iter().filter(|it| seen.insert(it.signature.to_string()));
@@ -271,19 +297,27 @@ pub fn exceptions(run: &RunDir, manifest: &Manifest) -> Vec<String> {
     distinct.take(EXCEPTIONS_MAX).map(sentence).collect()
 }
 
-/// Returns the offset of an alarm in a line.
-type Find<'a> = &'a dyn Fn(&str) -> Option<usize>;
+/// Returns the offset of an alarm in a line, given the line before it and that line.
+type Find<'a> = &'a dyn Fn(&str, &str) -> Option<usize>;
 
-/// Collects the alarms in those lines of a node's log that begin with `label`.
+/// Whether the node exited of the exception in this line, which `unexpected-exit` then judges.
+fn is_cause_of_exit(manifest: &Manifest, node: &NodeId, line: &str) -> bool {
+    let mut exits = manifest.exits.iter().filter(|it| it.node == *node);
+    exits.any(|exit| crash_log::cause(&exit.log_tail).is_some_and(|it| it.starts_with(line)))
+}
+
+/// Collects the alarms in those lines of a node's log that begin with `label`, and the deaths of
+/// threads by these errors.
 fn scan_log(
     run: &RunDir,
     manifest: &Manifest,
     (node, label): (&NodeId, &str),
-    find: Find<'_>,
+    (find, errors): (Find<'_>, &[UncaughtError]),
     collector: &mut Collector,
 ) -> std::io::Result<()> {
     let service = manifest.internal.service.as_ref().filter(|_| node.as_str() == CLIENT_PROGRAM);
-    let length = service.and_then(|it| it.client_log_bytes).unwrap_or(u64::MAX);
+    let before_dump = manifest.internal.log_bytes_before_dump.get(node).copied();
+    let length = service.and_then(|it| it.client_log_bytes).or(before_dump).unwrap_or(u64::MAX);
     let mut log = match File::open(run.node_log(node)) {
         Ok(log) => BufReader::new(log.take(length)),
         // The node never started, or `FileDamage` reports the file.
@@ -293,21 +327,29 @@ fn scan_log(
 
     let overlap = manifest.alarms.iter().map(String::len).max().unwrap_or(0);
     let (mut line, mut number, mut reported) = (Vec::new(), 1, 0);
-    let mut end = 0;
+    let (mut end, mut previous) = (0, String::new());
     while let read @ 1.. = (&mut log).take(LINE_MAX).read_until(b'\n', &mut line)? {
         end += read as u64;
         let text = String::from_utf8_lossy(&line);
         if let Some(text) = text.strip_prefix(label) {
+            let found = find(&previous, text);
+            let may_be_fatal = found.is_none()
+                && !errors.is_empty()
+                && java::ends_thread(&previous, text)
+                && !is_cause_of_exit(manifest, node, text.trim_end());
+
             if reported < number
-                && let Some(at) = find(text)
+                && let Some(at) = found.or(may_be_fatal.then_some(0))
                 && !manifest.suppressed_output.iter().any(|it| it.covers(node, end - 1))
             {
                 let from = if at < SHOWN_CHARS { 0 } else { at };
-                collector.alarm(node, number, end - 1, text[from..].trim_end());
+                let needs_error = may_be_fatal.then_some(errors);
+                collector.alarm(node, number, end - 1, text[from..].trim_end(), needs_error);
                 reported = number;
             } else {
                 collector.follow(text.trim_end());
             }
+            text.clone_into(&mut previous);
         }
 
         if line.ends_with(b"\n") {

@@ -113,6 +113,13 @@ impl Signature {
         Signature::new(CRASH, cause.unwrap_or_else(|| text::of(&status)))
     }
 
+    /// The signature that earlier versions gave to an exit, if it is another.
+    pub(super) fn released_of_exit(status: &str, log: &[String]) -> Option<Signature> {
+        let plain = || crash_log::identify_plain(log, status.starts_with("exit code"));
+        let released = Signature::new(CRASH, text::of(&crash_log::released(log).or_else(plain)?));
+        Some(released).filter(|it| *it != Signature::of_exit(status, log) && !it.cause.is_empty())
+    }
+
     /// The signature of a crash that the tracer saw, unless its log identifies it better.
     pub(super) fn of_crash(crash: &Crash, log: &[String]) -> Option<Signature> {
         // Programs abort through a helper, which first prints the reason.
@@ -139,6 +146,12 @@ impl Signature {
             Some(message) => Signature::new(CRASH, text::of(&message)),
             None => Signature::new(LOG_ALARMS, text::of(lines.first().map_or("", String::as_str))),
         }
+    }
+
+    /// The signature that earlier versions gave to an alarm, if it is another.
+    pub(super) fn released_of_alarm(lines: &[String]) -> Option<Signature> {
+        let released = Signature::new(CRASH, text::of(&crash_log::released_first(lines)?));
+        Some(released).filter(|it| *it != Signature::of_alarm(lines))
     }
 
     /// The signature of a data race between these functions.

@@ -31,9 +31,14 @@ pub struct Reach {
 
 impl Functions {
     pub fn add(&mut self, base: &Prepared, candidate: &Prepared) {
+        let [old, new] = [base, candidate].map(Prepared::class_path);
         let compared = match base.product().zip(candidate.product()) {
+            _ if !old.is_empty() && !new.is_empty() => {
+                let selection = candidate.declarations().0.sites.of_classes();
+                tracer::jvm::changes(&old, &new, &selection).map_err(|it| it.to_string())
+            }
             Some((old, new)) => tracer::symbols::changes(&old, &new).map_err(|it| it.to_string()),
-            None => Err("the nodes run in an interpreter, a JVM or an image".to_owned()),
+            None => Err("the nodes run in an interpreter or an image".to_owned()),
         };
 
         match compared {

@@ -21,6 +21,8 @@ pub struct Hooks {
     pub stays_down: bool,
     /// See [`engine::coordinator::FaultPlan::optional_sites`].
     pub optional_sites: bool,
+    /// Whether a JVM gets sites although no fault needs them.
+    pub measures_coverage: bool,
 }
 
 impl Prepared {

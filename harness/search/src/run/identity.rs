@@ -108,6 +108,11 @@ impl Prepared {
         std::path::absolute(self.program(&name)).ok().filter(|it| it.exists())
     }
 
+    /// The jars and class directories of a system on the JVM.
+    pub fn class_path(&self) -> Vec<PathBuf> {
+        self.built.system.class_path(&self.built.places)
+    }
+
     /// The path of a placeholder such as `system_dir`.
     pub fn place(&self, name: &str) -> Option<PathBuf> {
         self.built.places.paths().remove(name)

@@ -110,10 +110,18 @@ impl Prepared {
         }
         let mut prepared = Prepared::with_system(scenario, self.built.clone())?;
         prepared.hooks.optional_sites = self.hooks.optional_sites;
+        prepared.hooks.measures_coverage = self.hooks.measures_coverage;
         prepared.restored.clone_from(&self.restored);
         (prepared.quirks, prepared.stops) = (self.quirks, self.stops.clone());
         prepared.syscalls_max = self.syscalls_max;
         Ok(prepared.with_stalls(!self.quirks.no_stalls))
+    }
+
+    /// The same run, in which a JVM has sites unless the scenario refuses them.
+    pub fn measuring_coverage(&self) -> Result<Prepared, UsageError> {
+        let mut prepared = self.for_search(self.scenario.clone())?;
+        prepared.hooks.measures_coverage = true;
+        Ok(prepared)
     }
 
     /// Like [`Prepared::for_scenario`], for one run of a search. `latest` is not pointed at that

@@ -117,6 +117,7 @@ impl Prepared {
             loose_targets,
             peerless_faults,
             no_partial_partitions,
+            opaque_jvms,
             ..
         } = recorded.quirks();
         self.quirks = Quirks {
@@ -131,6 +132,7 @@ impl Prepared {
             loose_targets,
             peerless_faults,
             no_partial_partitions,
+            opaque_jvms,
             ..self.quirks
         };
         self.built.options.draw_only(&recorded.scenario.options);

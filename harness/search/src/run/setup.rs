@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use checker::families::raft;
 use cluster::host::environment::BASIC;
 use cluster::host::{machine, release};
-use cluster::manifest::Manifest;
+use cluster::manifest::{Manifest, UncaughtError};
 use cluster::nemesis::kinds::stall;
 use cluster::system::Portable;
 use cluster::{observe, system};
@@ -66,6 +66,7 @@ impl Prepared {
             trace: scenario.trace && !self.built.system.is_observed() && may_trace,
             observe: self.observe(seed)?,
             sets_clocks: self.sets_clocks(),
+            jvm_sites: scenario.jvm_sites.or(self.hooks.measures_coverage.then_some(true)),
             rewrite: self.hooks.rewrite.clone(),
         })
     }
@@ -233,6 +234,11 @@ impl Prepared {
         manifest.internal.staggers_yields = !self.quirks.even_yields;
         manifest.internal.follows_elections = !self.quirks.no_elections;
         manifest.internal.drops_acks = !self.quirks.unblockable_acks;
+        manifest.internal.examines_jvms = !self.quirks.opaque_jvms;
+        let allowed = &self.built.system.allow_uncaught;
+        let forbidden = UncaughtError::ALL.into_iter().filter(|it| !allowed.contains(it));
+        manifest.internal.forbidden_errors =
+            forbidden.filter(|_| !self.quirks.opaque_jvms).collect();
         manifest.internal.catalogues = self.catalogues();
         manifest.internal.untested_parts = self.untested_parts();
         manifest.internal.silences = (!self.quirks.no_silences).then(Default::default);

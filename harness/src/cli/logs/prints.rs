@@ -23,6 +23,13 @@ pub struct Lines {
 /// Replays the run, and returns what the statements print on the filter's nodes, in its interval.
 pub fn replay(replay: &Replay, statements: &[Statement], filter: &Filter) -> anyhow::Result<Lines> {
     debug::require_stub(replay, "--print")?;
+    if let Some(Statement { location, .. }) = statements.iter().find(|it| is_of_java(&it.location))
+        && !replay.prepared.class_path().is_empty()
+    {
+        return Err(usage(format!(
+            "--print cannot stop at {location}, because gdb does not know Java's methods. Add a log line, and replay with --binary"
+        )).into());
+    }
     if let Some(why) = tools::gdb_problem(true) {
         return Err(usage(why).into());
     }
@@ -68,6 +75,16 @@ pub fn replay(replay: &Replay, statements: &[Statement], filter: &Filter) -> any
         )
     };
     Ok(Lines { entries: hits.into_iter().map(entry).collect(), is_exact: is_same && is_complete })
+}
+
+/// Whether a location has the form `Store.java:7`, `Store.put` or `Store::put`. A JVM may also run native code.
+fn is_of_java(location: &str) -> bool {
+    let mut names = location.rsplit(['.', ':', '/']).filter(|it| !it.is_empty());
+    let is_line = names.next().is_some_and(|it| it.parse::<u32>().is_ok());
+    names.next().is_some_and(|it| match is_line {
+        true => ["java", "kt", "scala"].contains(&it),
+        false => it.starts_with(char::is_uppercase),
+    })
 }
 
 fn window(nodes: &[usize], at: u64) -> Window {

@@ -253,6 +253,7 @@ pub fn send(
     let shared = Arc::new(Mutex::new(script));
     let script = Arc::clone(&shared);
     let run = runs::until_stopped(subject, scenario, |stop| Hooks {
+        measures_coverage: false,
         stays_down: false,
         optional_sites: false,
         workload: Some(Box::new(move |inner| {

@@ -7,9 +7,10 @@
 
 use std::ops::Range;
 
+use super::java::Trace;
 use super::{
-    FATAL, GAP, SIGNALS, ends_traceback, is_exception, is_frame, locate_crash, panic_at,
-    with_root_cause, without_colour,
+    FATAL, GAP, SIGNALS, ends_traceback, is_exception, is_frame, locate_crash, locate_last_report,
+    panic_at, with_root_cause, without_colour,
 };
 
 /// Marks a message that may be unrelated to the exit.
@@ -82,7 +83,18 @@ fn plain(log: &[String]) -> Vec<String> {
 /// Identifies the crash at the end of a log. `None` if the log has no crash message.
 pub fn identify(log: &[String]) -> Option<String> {
     let lines = plain(log);
-    Some(identity(&lines, &locate_crash(&lines)?))
+    let located = locate_crash(&lines)?;
+    Some(match Trace::at(&lines, located[0]) {
+        Some(trace) => trace.identity(&lines),
+        None => identity(&lines, &located),
+    })
+}
+
+/// What earlier versions made of a log, whose known failures must still match. They named a Java
+/// exception by its wrapper.
+pub fn released(log: &[String]) -> Option<String> {
+    let lines = plain(log);
+    Some(identity(&lines, &locate_last_report(&lines)?))
 }
 
 /// Whether a log ends with a panic, an assertion or a report that names this function. Any other
@@ -116,6 +128,13 @@ pub fn identify_plain(log: &[String], has_exited: bool) -> Option<String> {
 /// Identifies the crash whose report begins at the first line. `None` if no report begins there.
 pub fn identify_first(log: &[String]) -> Option<String> {
     let lines = plain(log);
+    let trace = lines.first().and_then(|_| Trace::at(&lines, 0));
+    trace.map(|it| it.identity(&lines)).or_else(|| released_first(log))
+}
+
+/// Like [`released`], for [`identify_first`].
+pub fn released_first(log: &[String]) -> Option<String> {
+    let lines = plain(log);
     let first = lines.first()?;
     let is_crash = || {
         is_exception(first) || [SIGNALS, FATAL, &["panic: "]].iter().any(|it| has_any(first, it))
@@ -148,7 +167,12 @@ fn is_trace(line: &str) -> bool {
 pub(super) fn context(lines: &[String], located: &[usize]) -> Vec<usize> {
     let Some(&at) = located.first() else { return Vec::new() };
     if !ends_traceback(&lines[..at]) {
-        return frame(lines, at).map_or(Vec::new(), |(frame, _)| (at..=frame).collect());
+        let of_java = Trace::at(lines, at).map(|it| it.context(lines)).unwrap_or_default();
+        return frame(lines, at)
+            .into_iter()
+            .flat_map(|(frame, _)| at..=frame)
+            .chain(of_java)
+            .collect();
     }
     let with_frame = |at: usize| python_frame(lines, at).unwrap_or(at)..at + 1;
     let chained = python_cause(lines, at).into_iter().flat_map(|it| with_frame(it.start).chain(it));

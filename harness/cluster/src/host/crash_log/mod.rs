@@ -6,6 +6,7 @@
 
 mod fatal;
 mod identity;
+pub mod java;
 mod memory_fault;
 mod race;
 
@@ -13,7 +14,8 @@ use std::collections::BTreeSet;
 
 pub use fatal::is_crash;
 pub use identity::{
-    LAST_LINE, continues, identify, identify_first, identify_plain, is_distinctive,
+    LAST_LINE, continues, identify, identify_first, identify_plain, is_distinctive, released,
+    released_first,
 };
 pub use memory_fault::is_memory_fault;
 pub use race::{MUTEX_MISUSE, RACE, Race};
@@ -109,7 +111,7 @@ pub fn shows_defect(log: &[String]) -> bool {
     let markers = PANICS.iter().map(|(marker, _)| marker).chain(SIGNALS);
     let is_report =
         |line: &String| is_uncaught(line) || markers.clone().any(|it| line.contains(it));
-    identify(log).is_some() && log.iter().any(is_report)
+    released(log).is_some() && log.iter().any(is_report)
 }
 
 /// The cause of the exit, on one line: the crash message, or else the last message.
@@ -134,6 +136,8 @@ pub fn excerpt(log: &str) -> Vec<String> {
     if let Some(&first) = kept.first() {
         kept.extend(first..lines.len().min(first + CAUSE_LINES));
     }
+    let is_java = |at: &&usize| java::Trace::at(&lines, **at).is_some();
+    kept.extend(located.first().filter(is_java).and_then(|it| it.checked_sub(1)));
     kept.extend(identity::context(&lines, &located));
     kept.extend(lines.len().saturating_sub(TAIL_LINES)..lines.len());
     let mut excerpt = Vec::new();
@@ -158,6 +162,22 @@ fn locate(lines: &[String]) -> Vec<usize> {
 
 /// Like [`locate`], but `None` unless the log has a crash message.
 fn locate_crash(lines: &[String]) -> Option<Vec<usize>> {
+    let last = locate_last_report(lines);
+    // The JVM's report of a signal, or a native library's assertion, says more than an exception.
+    let is_native = |at: usize| {
+        panic_at(lines, at).is_some() && java::exception(&lines[at]).is_none()
+            || SIGNALS.iter().any(|it| lines[at].contains(it))
+    };
+    if last.as_ref().is_some_and(|it| is_native(it[0])) {
+        return last;
+    }
+
+    let Some(trace) = java::cause_of_shutdown(lines) else { return last };
+    Some(BTreeSet::from(trace.ends()).into_iter().collect())
+}
+
+/// The last panic or signal, or else a recent exception or fatal record.
+fn locate_last_report(lines: &[String]) -> Option<Vec<usize>> {
     let backwards = || (0..lines.len()).rev();
     let has = |at: usize, markers: &[&str]| markers.iter().any(|it| lines[at].contains(it));
     let panics = || backwards().filter_map(|at| panic_at(lines, at));

@@ -64,9 +64,10 @@ impl Coordinator {
         has_crash && self.recovery.quorum.as_ref().is_some_and(|it| it.is_lost(&down))
     }
 
-    /// Whether to record the nodes' stacks, which only the tracer can.
+    /// Whether to record the nodes' stacks. In real time, only a JVM shows them.
     pub(crate) fn needs_stacks(&self) -> bool {
-        let Some(detector) = self.detector.as_ref().filter(|_| self.is_deterministic) else {
+        let may_have_stacks = self.is_deterministic || !self.quirks.opaque_jvms;
+        let Some(detector) = self.detector.as_ref().filter(|_| may_have_stacks) else {
             return false;
         };
         self.seems_stuck || detector.silences().iter().any(|it| it.overdue_ns.is_some())

@@ -44,6 +44,7 @@ impl RealTime {
 
             GuardianEvent::Started { node, incarnation, pid, host_pid } => {
                 let pid = host_pid.or(Some(pid));
+                self.pids.extend(pid.map(|it| (node.clone(), it)));
                 tracing::info!(%node, incarnation, pid, "node started");
                 Some(Event::Started { node, incarnation, pid })
             }

@@ -13,6 +13,7 @@ mod own_networks;
 mod poller;
 mod probe;
 mod processor_supply;
+mod stacks;
 mod stdio_transport;
 mod supervisors;
 mod transport;
@@ -42,6 +43,7 @@ use super::node_files::{Launcher, PrepareError, log_tail};
 use super::record::records::Records;
 use super::stdio::StdioRouter;
 use super::supervised::Control;
+use super::thread_dumps::ThreadDumps;
 use super::{Recorder, Watcher, limits};
 use crate::coordinator::event::{Action, BreachKind, Ending, Event, Nanos};
 use crate::coordinator::{Coordinator, Plan, Snapshot};
@@ -99,6 +101,9 @@ pub struct RealTime {
     threads: Handle,
     /// The incarnation of each node that was started and has not been seen to exit.
     running: BTreeMap<NodeId, u32>,
+    /// The first process of each node's latest incarnation.
+    pids: BTreeMap<NodeId, i32>,
+    thread_dumps: ThreadDumps,
     /// The supervisors of the nodes with several processes.
     controls: BTreeMap<NodeId, Control>,
     began: Instant,
@@ -330,6 +335,8 @@ impl RealTime {
             events,
             threads: Handle::current(),
             running: BTreeMap::new(),
+            pids: BTreeMap::new(),
+            thread_dumps: ThreadDumps::default(),
             controls: BTreeMap::new(),
             began,
             ending: None,
@@ -449,7 +456,9 @@ impl RealTime {
                     }
                 }
 
-                Action::HealDisks(_) | Action::EndStall(_) | Action::SampleStacks => {}
+                Action::DumpThreads => self.request_thread_dumps(),
+                Action::SampleStacks => self.record_stacks(),
+                Action::HealDisks(_) | Action::EndStall(_) => {}
                 Action::Survey(_) | Action::WatchSites(_) | Action::Stall { .. } => {
                     self.fail("sites need traced lockstep".to_owned());
                 }

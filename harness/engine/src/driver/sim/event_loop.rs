@@ -73,6 +73,7 @@ pub(super) trait Driver {
     fn begin_workload(&mut self) {}
 
     fn sample_stacks(&mut self) {}
+    fn dump_threads(&mut self) {}
 
     /// The TCP addresses on which a node listens.
     fn listeners(&self, _: usize) -> BTreeSet<SocketAddr> {
@@ -293,6 +294,7 @@ pub(super) trait Driver {
             Action::HealDisks(id) => self.heal_disks(id),
             Action::WatchSites(watches) => return self.watch_sites(&watches),
             Action::SampleStacks => self.sample_stacks(),
+            Action::DumpThreads => self.dump_threads(),
             Action::Survey(is_on) => return self.survey(is_on),
             Action::Stall { node, fault } => {
                 let at = sim.index(&node)?;

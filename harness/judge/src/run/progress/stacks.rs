@@ -74,7 +74,8 @@ pub(super) fn refine(manifest: &Manifest, crashes: &Crashes<'_>, symptoms: &mut 
 }
 
 /// Threads that wait for one lock are one hang, whichever request noticed it. So the signature does
-/// not depend on their order, and a pattern may name any of them.
+/// not depend on their order, and a pattern may name any of them. Where the holders of the locks are
+/// known, they name the hang, because two deadlocks may have the same waiters.
 fn name_function(manifest: &Manifest, symptom: &mut Symptom, cause: &Stack, is_outage: bool) {
     let all = manifest.internal.stacks.iter().filter(|it| !it.frames.is_empty());
     let shares_lock =
@@ -83,6 +84,14 @@ fn name_function(manifest: &Manifest, symptom: &mut Symptom, cause: &Stack, is_o
     // A thread that holds a lock and waits for another tends to be deeper in the product.
     waiters.sort_by_cached_key(|it| (Reverse(it.frames.len()), place(it)));
     let places = BTreeSet::from_iter(waiters.iter().map(|it| place(it)));
+
+    let holders =
+        all.clone().filter(|it| it.node == cause.node).filter_map(|it| it.holder.as_ref());
+    let holders = BTreeSet::from_iter(holders.map(short_name));
+    let name = match holders.is_empty() {
+        true => place(waiters[0]),
+        false => format!("in {}", Vec::from_iter(holders).join(" and ")),
+    };
 
     let found = &mut symptom.found;
     let released = refined(found, &place(cause));
@@ -96,7 +105,7 @@ fn name_function(manifest: &Manifest, symptom: &mut Symptom, cause: &Stack, is_o
 
     let mut aliases = BTreeSet::from_iter(places.iter().map(|it| refined(found, it)));
     aliases.insert(released);
-    set_refinement(found, &place(waiters[0]));
+    set_refinement(found, &name);
     found.aliases = aliases.into_iter().filter(|it| *it != found.signature).collect();
 }
 
@@ -208,6 +217,7 @@ fn describe(stack: &Stack, frames_max: usize) -> String {
     let state = match stack.obstacle {
         Obstacle::EndlessLoop => "computing",
         Obstacle::Spin => "spinning",
+        Obstacle::Lock if stack.holder.is_some() && stack.lock.is_none() => "stopped",
         Obstacle::Lock => LOCK_WAIT,
         Obstacle::Send => "waiting to send on a channel",
     };
@@ -218,7 +228,11 @@ fn describe(stack: &Stack, frames_max: usize) -> String {
     };
     let places = Vec::from_iter(stack.frames.iter().take(frames_max).map(place)).join(", from ");
     let places = if places.is_empty() { "code without the product's symbols" } else { &places };
-    format!("{} has {tasks} {state} in {places}", stack.node)
+    let held = stack
+        .holder
+        .as_ref()
+        .map(|it| format!(", with a lock from {} that others wait for", place(it)));
+    format!("{} has {tasks} {state} in {places}{}", stack.node, held.unwrap_or_default())
 }
 
 /// A name without Go's import path and pointer receiver. In a signature, `*` would be a wildcard.

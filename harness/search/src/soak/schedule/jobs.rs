@@ -35,6 +35,9 @@ use crate::soak::store::FirstFailure;
 use crate::soak::store::log::{Record, ShrinkResult, Work};
 use crate::soak::tally::suspicions::BaseRun;
 
+/// One run in this many gives a JVM sites for coverage alone, besides those that stall it.
+const COVERAGE_PERIOD: u64 = 4;
+
 /// The fixed inputs of the scheduler.
 pub struct Setup<'a> {
     /// The built system of each cell.
@@ -192,7 +195,11 @@ impl RunJob {
             let mut own = own.map(|it| it.stopping_after(syscalls_max));
             own.iter_mut().for_each(|it| it.hooks.optional_sites |= place.experiment.is_some());
 
-            let (prepared, mut watcher) = (own.as_ref().unwrap_or(cell), Unwatched);
+            let prepared = own.as_ref().unwrap_or(cell);
+            let is_measured = place.run % COVERAGE_PERIOD == 0 && place.experiment.is_none();
+            let measured = is_measured.then(|| prepared.measuring_coverage()).transpose()?;
+
+            let (prepared, mut watcher) = (measured.as_ref().unwrap_or(prepared), Unwatched);
             let interrupts = || setup.interrupts.receiver(place.run);
             let run = prepared.repeat(proposal.origin.seed, 1, running, interrupts, &mut watcher);
             let repeated = setup.runtime.block_on(run)?;

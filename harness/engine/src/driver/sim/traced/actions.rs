@@ -48,6 +48,10 @@ impl Driver for Traced {
         self.record_stacks();
     }
 
+    fn dump_threads(&mut self) {
+        self.request_thread_dumps();
+    }
+
     fn listeners(&self, at: usize) -> std::collections::BTreeSet<std::net::SocketAddr> {
         self.machine.listening_addresses(at)
     }
@@ -137,7 +141,10 @@ impl Driver for Traced {
     fn watch_sites(&mut self, watches: &[SiteWatch]) -> Option<Event> {
         self.machine.watch_sites(watches);
         self.sites.watches = watches.to_vec();
-        self.why_no_sites().map(Event::NoSites)
+
+        // A JVM loads its classes only after its start.
+        let may_get_sites = self.sites.rewrites_classes && self.examines_jvm();
+        self.why_no_sites().filter(|_| !may_get_sites).map(Event::NoSites)
     }
 
     fn survey(&mut self, is_on: bool) -> Option<Event> {

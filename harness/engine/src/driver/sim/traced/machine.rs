@@ -35,7 +35,7 @@ use super::limits;
 use super::pipes::Stdio;
 use super::segment::{Hosts, Segment, Wire};
 use super::sightings::Sightings;
-use super::site_requests::{SiteRequests, file_name};
+use super::site_requests::SiteRequests;
 use super::tap::{Frame, Tap};
 use super::{outside, power_loss};
 use crate::coordinator::end_of_log;
@@ -51,6 +51,7 @@ use crate::driver::sim::processor::CpuPin;
 use crate::driver::sim::state::{Driven, LockstepSetup, Sim};
 use crate::driver::supervised::Control;
 use crate::driver::survey::Surveyor;
+use crate::driver::thread_dumps::ThreadDumps;
 use crate::driver::trace_tail::Tail;
 use crate::driver::{Launcher, Watcher};
 
@@ -120,6 +121,7 @@ pub struct Traced {
     /// Present with the heuristic `feedback`.
     sightings: Option<Sightings>,
     pub(super) sites: SiteRequests,
+    pub(super) thread_dumps: ThreadDumps,
     /// The open TCP streams that the decoder sees, by connection and receiving side.
     pub(super) tapped: BTreeSet<(u64, Side)>,
     pub(super) next_log_poll: Nanos,
@@ -175,7 +177,7 @@ impl Traced {
         let disk_model = setup.disk_model;
         let sightings =
             setup.plan.faults.heuristics.has(Heuristic::Feedback).then(Sightings::default);
-        let sites = SiteRequests::new(&setup.plan);
+        let sites = SiteRequests::new(&setup.plan, &setup.launcher);
         let stdio = Stdio::of(&setup);
         let sim = Sim::new(setup, messages, "programs")?;
         let Sim { launcher, scratch, transcript, .. } = &sim;
@@ -205,9 +207,7 @@ impl Traced {
             .set_hosts_file(&launcher.system.hosts_file(&launcher.nodes))
             .map_err(DriveError::Scratch)?;
 
-        let targets = launcher.nodes.len() - launcher.system.spared(&launcher.nodes);
-        machine.find_sites(launcher.system.sites.scope(sites.named.clone()), targets);
-        machine.name_files(file_name);
+        sites.apply(&mut machine, launcher).map_err(DriveError::Scratch)?;
         for path in launcher.outside_paths() {
             outside::spellings(&path).for_each(|path| machine.allow_outside(path));
         }
@@ -278,6 +278,7 @@ impl Traced {
             harness,
             sightings,
             sites,
+            thread_dumps: ThreadDumps::default(),
             tails: Vec::new(),
             tapped: BTreeSet::new(),
             next_log_poll: 0,

@@ -7,7 +7,7 @@
 use cluster::nemesis::episode;
 use cluster::nemesis::schedule::moments::SiteVisit;
 use results::code_coverage::{CodeCoverage, Function};
-use tracer::symbols::{Kind, Site};
+use tracer::symbols::{Kind, NoSites, Site};
 use tracer::{SiteHit, SiteWatch};
 
 use super::machine::Traced;
@@ -58,9 +58,23 @@ impl Traced {
         if self.machine.coverage().any(|(_, mut sites)| sites.next().is_some()) {
             return None;
         }
-        let first = self.machine.files_without_sites().first();
-        let why = first.map_or("`[sites]` selects none of their code", String::as_str);
+        let why = match self.files_without_sites().next() {
+            _ if self.examines_jvm() && !self.sites.rewrites_classes => "`jvm_sites` is false",
+            Some(first) => first,
+            None => "`[sites]` selects none of their code",
+        };
         Some(format!("the nodes have no sites: {why}"))
+    }
+
+    pub(super) fn examines_jvm(&self) -> bool {
+        !self.sim.launcher.quirks.opaque_jvms && self.machine.has_jvm()
+    }
+
+    /// A JVM's own files have no sites, but that says nothing about its classes.
+    fn files_without_sites(&self) -> impl Iterator<Item = &String> {
+        let (examines_jvm, of_jvm) = (self.examines_jvm(), NoSites::Interpreter.to_string());
+        let all = self.machine.files_without_sites().iter();
+        all.filter(move |it| !(examines_jvm && it.ends_with(&of_jvm)))
     }
 
     /// Writes the code coverage and the episodes, and records the site requests that could not be met.
@@ -76,12 +90,11 @@ impl Traced {
             };
             let functions = sites.filter(|it| it.0.kind == Kind::Entry).map(function).collect();
             let name = image.path.file_name().unwrap_or_default().to_string_lossy();
+            let name = name.replace(".jar.so", ".jar");
             coverage.add_binary(&name, functions);
         }
-        self.machine
-            .files_without_sites()
-            .iter()
-            .for_each(|it| coverage.add_unsupported(it.clone()));
+        self.files_without_sites().for_each(|it| coverage.add_unsupported(it.clone()));
+        let has_copies = self.sites.rewrites_classes && self.examines_jvm();
         let why = self.why_no_sites();
         let is_gone = |name: &&String| self.machine.coverage().all(|it| it.0.find(name).is_empty());
         let gone = self.sites.named.iter().filter(is_gone).map(|name| {
@@ -97,6 +110,10 @@ impl Traced {
         self.sim.records.write(|recorder| {
             if let Some(episodes) = episodes {
                 results::write_atomically(&run.path().join(episode::FILE_NAME), &episodes)?;
+            }
+            // A shrunk scenario may lose its stalls, and must still run the same code.
+            if has_copies {
+                recorder.update(|it| it.scenario.jvm_sites = Some(true))?;
             }
             if !unmet.is_empty() {
                 recorder.update(|it| _ = it.unsupported_triggers.splice(..0, unmet))?;

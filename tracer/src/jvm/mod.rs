@@ -1,0 +1,32 @@
+//! Class files, jars and thread dumps of the JVM.
+//!
+//! JIT-compiled code has no fixed address for a breakpoint. So a JVM reads copies of the product's
+//! classes, in which each site calls a native method. That method jumps to one `ret` instruction for
+//! each site, in a generated library, where the tracer plants its usual breakpoints. Java code cannot
+//! tell whether one is planted, and a stalled thread is in native code, so it delays no safepoint.
+//!
+//! The formats are those of The Java Virtual Machine Specification (JVMS), chapters 4 and 6.
+
+mod archive;
+mod bytecode;
+mod changes;
+mod class_file;
+mod class_path;
+pub(crate) mod copies;
+mod helper;
+pub(crate) mod library;
+mod origin;
+mod probes;
+#[cfg(test)]
+mod tests;
+mod thread_dump;
+
+pub use archive::sites_of;
+pub use changes::changes;
+pub use class_path::{is_jar, jars_below, with_dependencies};
+pub use library::{Position, Probe};
+pub use origin::{Selection, is_of_jdk, is_own_class};
+pub use thread_dump::blocked_threads;
+
+/// The name of a JVM's executable.
+pub const EXECUTABLE: &str = "java";
