@@ -158,6 +158,18 @@ impl<'a> Launcher<'a> {
         }
     }
 
+    /// The signature of a complete run's hang, if a thread is stuck where one of `hang` was. The run is
+    /// not kept.
+    pub fn signature_of_hang(&self, scenario: &Settings, hang: &Finding) -> Option<Signature> {
+        let finished = self.run(scenario)?;
+        let manifest = Manifest::read(&finished.run_dir.manifest());
+        let _ = std::fs::remove_dir_all(finished.run_dir.path());
+
+        let RunResult::Judged(verdict) = &finished.result else { return None };
+        let own = causes(verdict).into_iter().find(judge::is_located_hang)?;
+        judge::is_stuck_alike(hang, &manifest.ok()?).then(|| own.signature.recurrence())
+    }
+
     fn launch(&self, given: &Settings) -> Option<Finished> {
         let mut scenario = given.clone();
         if let Some(most) = self.recovery_max {

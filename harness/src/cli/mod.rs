@@ -130,6 +130,8 @@ enum Investigate {
 #[derive(Subcommand)]
 enum Browse {
     /// Write the HTML report of a run, or the code coverage page of a soak.
+    ///
+    /// For a bug report with a shell script, use `shrink`, or `export --format issue`.
     Report(report::Arguments),
     /// Serve a web interface for a directory of runs.
     Serve(serve::Arguments),

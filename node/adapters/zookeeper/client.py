@@ -3,6 +3,7 @@
 
 import collections
 import json
+import os
 import select
 import socket
 import struct
@@ -10,7 +11,8 @@ import struct
 from clients import OP_TIMEOUT_S, REGISTER, refusal, serve
 
 NO_NODE, BAD_VERSION, NODE_EXISTS = -101, -103, -110
-CREATE, GET, SET, CHILDREN = 1, 4, 5, 8
+CREATE, DELETE, GET, SET, CHILDREN = 1, 2, 4, 5, 8
+OWN_ACLS = os.environ.get("OWN_ACLS") == "true"
 ANYBODY = struct.pack(">ii", 1, 31) + struct.pack(">i5si6s", 5, b"world", 6, b"anyone")
 
 # Sessions that wait for a request, by node: each new one would be a transaction of the cluster.
@@ -19,6 +21,12 @@ IDLE = collections.defaultdict(list)
 
 def text(value):
     return struct.pack(">i", len(value)) + value
+
+
+def own_acl(kind, element):
+    """Flags and an ACL that lets anybody in, and that no other node has."""
+    address = b"10.%d.%d.%d" % (kind, *divmod(element % 65536, 256))
+    return struct.pack(">i", 2) + ANYBODY[4:] + struct.pack(">i", 1) + text(b"ip") + text(address) + bytes(4)
 
 
 class Session:
@@ -67,9 +75,15 @@ class Session:
 
     def add(self, path, element):
         empty = text(b"") + ANYBODY + struct.pack(">i", 0)
-        error, _ = self.do(CREATE, f"{path}/{element}", empty)
+        child = text(b"") + own_acl(1, element) if OWN_ACLS else empty
+        error, _ = self.do(CREATE, f"{path}/{element}", child)
         if error == NO_NODE and self.do(CREATE, path, empty)[0] in (0, NODE_EXISTS):
-            error, _ = self.do(CREATE, f"{path}/{element}", empty)
+            error, _ = self.do(CREATE, f"{path}/{element}", child)
+        if OWN_ACLS and not error:
+            # As applications do: fill the node, and take and release a lock.
+            self.write(f"{path}/{element}", b"0")
+            self.do(CREATE, f"/lock-{element}", text(b"") + own_acl(2, element))
+            self.do(DELETE, f"/lock-{element}", struct.pack(">i", -1))
         return error
 
     def children(self, path):

@@ -147,6 +147,7 @@ fn size_key(scenario: &Settings) -> SizeKey {
 pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     let Some(start) = start(job)? else { return Ok(None) };
     let clock = Clock::of(job);
+    let hang = start.original.clone().filter(judge::is_located_hang);
     let mut reduced = minimise(job, &clock, start);
 
     let step = |text| {
@@ -156,6 +157,9 @@ pub fn shrink(job: &Job<'_>) -> Result<Option<Shrunk>, String> {
     };
     // The bug report needs this run, so it precedes everything optional.
     step("confirming the result");
+    if let Some(hang) = &hang {
+        settle_hang(job, &clock, hang, &mut reduced);
+    }
     let mut first = confirm_spaced(job, &clock, &mut reduced)
         .unwrap_or_else(|| confirm_or_fall_back(job, &clock, &mut reduced));
 
@@ -369,6 +373,22 @@ fn minimise(job: &Job<'_>, clock: &Clock<'_>, start: Start) -> Reduced {
     );
     larger.sort_by_cached_key(|it| Reverse(size_key(it)));
     Reduced { smallest, larger, check, runs, is_minimal }
+}
+
+/// The candidates of a deadlock were judged by their stacks alone. Its result is the smallest one in
+/// which clients also notice the deadlock, and has the signature of what they notice.
+fn settle_hang(job: &Job<'_>, clock: &Clock<'_>, hang: &Finding, reduced: &mut Reduced) {
+    let is_late = || clock.is_past(clock.limit.mul_f64(CONFIRMED_BY));
+    let launcher = Launcher { should_stop: &is_late, ..job.launcher };
+
+    let mut all = Vec::from_iter(reduced.larger.iter().chain([&reduced.smallest]).cloned());
+    all.dedup();
+    while let Some(scenario) = all.pop().filter(|_| !is_late()) {
+        if let Some(signature) = launcher.signature_of_hang(&scenario, hang) {
+            (reduced.smallest, reduced.larger, reduced.check) = (scenario, all, signature);
+            return;
+        }
+    }
 }
 
 /// Replaces the result by its [`spacing::spaced`] form, if that fails too.

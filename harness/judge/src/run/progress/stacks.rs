@@ -23,6 +23,7 @@ const FUNCTION_CHARS: usize = 120;
 /// The refinement of a hang without a stack. The anomaly alone would match every refinement.
 const NO_STACK: &str = "no stack";
 const LOCK_WAIT: &str = "waiting for a lock";
+const AWAITED: &str = "that others wait for";
 
 pub(super) fn refine(manifest: &Manifest, crashes: &Crashes<'_>, symptoms: &mut [&mut Symptom]) {
     let suspects = Vec::from_iter(symptoms.iter().filter_map(|it| it.node().cloned()));
@@ -87,7 +88,12 @@ fn name_function(manifest: &Manifest, symptom: &mut Symptom, cause: &Stack, is_o
 
     let holders =
         all.clone().filter(|it| it.node == cause.node).filter_map(|it| it.holder.as_ref());
-    let holders = BTreeSet::from_iter(holders.map(short_name));
+    // A holder that waits for no lock is also named by where it has stopped.
+    let mut holders = BTreeSet::new();
+    for stack in all.clone().filter(|it| it.node == cause.node && it.holder.is_some()) {
+        let stop = stack.frames.first().filter(|_| stack.lock.is_none());
+        holders.extend(stack.holder.iter().chain(stop).map(short_name));
+    }
     let name = match holders.is_empty() {
         true => place(waiters[0]),
         false => format!("in {}", Vec::from_iter(holders).join(" and ")),
@@ -150,7 +156,7 @@ fn place(stack: &Stack) -> String {
 /// Whether a finding is a hang that is named by a wait for a lock. A thread may spin by design.
 pub fn is_located_hang(finding: &Finding) -> bool {
     let is_named = finding.check.name == LIVENESS && finding.signature.cause().contains("(in ");
-    is_named && finding.check.reason.contains(LOCK_WAIT)
+    is_named && [LOCK_WAIT, AWAITED].iter().any(|it| finding.check.reason.contains(it))
 }
 
 /// Whether a run ended with a thread that is stuck where one of this hang was, whatever its verdict.
@@ -228,10 +234,8 @@ fn describe(stack: &Stack, frames_max: usize) -> String {
     };
     let places = Vec::from_iter(stack.frames.iter().take(frames_max).map(place)).join(", from ");
     let places = if places.is_empty() { "code without the product's symbols" } else { &places };
-    let held = stack
-        .holder
-        .as_ref()
-        .map(|it| format!(", with a lock from {} that others wait for", place(it)));
+    let held =
+        stack.holder.as_ref().map(|it| format!(", with a lock from {} {AWAITED}", place(it)));
     format!("{} has {tasks} {state} in {places}{}", stack.node, held.unwrap_or_default())
 }
 
