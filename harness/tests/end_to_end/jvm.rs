@@ -67,6 +67,11 @@ fn methods_are_sites_however_their_classes_are_loaded() {
     );
     let original = std::fs::read(scene.path("signed.jar")).unwrap();
 
+    // The key is new, so this run makes the copy. It must see the time that later runs see.
+    system(&scene, "-jar {system_dir}/signed.jar", "");
+    scene.whitewater(&format!("{RUN} stall.toml --out first")).expect(VALID);
+    assert!(scene.whitewater("logs first/latest").words().contains("modified at 1000 ms"));
+
     for launch in [
         "-jar {system_dir}/signed.jar",
         "-cp {system_dir}/old shelf.Shelf",

@@ -6,7 +6,7 @@
 use std::fs::{self, File};
 use std::io::{self, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use zip::ZipArchive;
 
@@ -15,6 +15,7 @@ use super::archive::Rewriting;
 use super::class_file::Class;
 use super::class_path::{self, Files};
 use super::origin::Selection;
+use crate::fs::inodes::Timestamp;
 
 /// A part of each key. A change of the copies' bytes moves the schedules of stored runs.
 const FORMAT: &str = "1";
@@ -22,6 +23,8 @@ const FORMAT: &str = "1";
 /// those that run unchanged.
 const COPY: &str = "copy";
 const NOTE: &str = "unchanged";
+/// The mtime of every copy, which programs see.
+pub(crate) const COPY_TIME: Timestamp = (1, 0);
 /// A copy that no run has used for this long is deleted.
 const UNUSED_MAX: Duration = Duration::from_hours(7 * 24);
 
@@ -140,8 +143,7 @@ impl Copies {
             fs::create_dir_all(path.parent().unwrap_or(new.path()))?;
             let mut file = File::create(&path)?;
             file.write_all(bytes)?;
-            // Programs see this time.
-            file.set_modified(SystemTime::UNIX_EPOCH + Duration::from_secs(1))?;
+            file.set_modified(UNIX_EPOCH + Duration::from_secs(COPY_TIME.0.cast_unsigned()))?;
             file.sync_all()?;
 
             // A node may run as another user.

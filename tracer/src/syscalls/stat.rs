@@ -11,6 +11,7 @@ use crate::arch::registers::{Registers, SyscallAbi as _};
 use crate::error::TraceError;
 use crate::fs::directory::{Inode, inode_of};
 use crate::fs::inodes::{Times, Timestamp};
+use crate::jvm::copies::COPY_TIME;
 use crate::kernel::state::Kernel;
 use crate::syscalls::action::Action;
 use crate::syscalls::paths::{AT_FDCWD, open_at};
@@ -114,7 +115,10 @@ fn virtualize(
     let is_stored = word(bytes, layout.mode) as u32 & libc::S_IFMT == libc::S_IFREG
         && word(bytes, layout.blocks) > 0;
     let now = kernel.file_time(at);
-    let real = is_stored.then_some(Times { access, modify, change, birth });
+    // A copy of classes looks the same to the run that makes it and to those that find it.
+    let is_copy = kernel.view.classes.is_some() && modify == COPY_TIME;
+    let real = Times { access, modify, change, birth };
+    let real = is_stored.then_some(if is_copy { Times::all(COPY_TIME) } else { real });
     let Times { access, modify, change, birth } = *kernel.inodes.times(inode, real, now);
     // These times only record when the file was installed or unpacked.
     let is_fixed = kernel.view.computer.is_some();

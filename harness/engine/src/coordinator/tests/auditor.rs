@@ -165,7 +165,8 @@ impl Auditor {
             Action::Abandon { client, .. } => {
                 assert!(self.open.contains_key(client) || *client == CLIENTS);
             }
-            Action::Count(_) | Action::MeasureBackoff | Action::Finish(_) => {}
+            Action::Count(_) | Action::MeasureBackoff | Action::DumpThreads | Action::Finish(_) => {
+            }
         }
     }
 

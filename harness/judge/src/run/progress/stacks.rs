@@ -86,8 +86,6 @@ fn name_function(manifest: &Manifest, symptom: &mut Symptom, cause: &Stack, is_o
     waiters.sort_by_cached_key(|it| (Reverse(it.frames.len()), place(it)));
     let places = BTreeSet::from_iter(waiters.iter().map(|it| place(it)));
 
-    let holders =
-        all.clone().filter(|it| it.node == cause.node).filter_map(|it| it.holder.as_ref());
     // A holder that waits for no lock is also named by where it has stopped.
     let mut holders = BTreeSet::new();
     for stack in all.clone().filter(|it| it.node == cause.node && it.holder.is_some()) {
