@@ -63,7 +63,7 @@ fn line(entry: &Entry) -> Markup {
             time { @if entry.approximate { "~" } (entry.time.map(seconds).unwrap_or_default()) }
             b { @if let Some(node) = &entry.node { (truncate(node.as_str(), LINE_CHARS)) } }
             i { (entry.kind.name()) }
-            span { (truncate(&entry.text, LINE_CHARS)) }
+            span { (truncate(&entry.text.replace('\t', "    "), LINE_CHARS)) }
         }
     }
 }

@@ -55,7 +55,9 @@ fn libraries_of(program: &Path) -> Vec<PathBuf> {
 
 fn rows_of(program: &Path, scope: &Scope, pattern: &str) -> Result<Vec<Json>, NoSites> {
     let image = Image::read(&File::open(program)?, program, scope)?;
-    let sites = image.sites.iter().filter(|site| site.name.contains(pattern));
+    let method = tracer::jvm::site_name(pattern);
+    let spellings = [pattern, method.as_deref().unwrap_or(pattern)];
+    let sites = image.sites.iter().filter(|site| spellings.iter().any(|it| site.name.contains(it)));
     let has_own = sites.clone().any(|site| site.is_in_scope);
     let sites = sites.filter(|site| site.is_in_scope || !has_own);
     let row = |site: &tracer::symbols::Site| {

@@ -9,7 +9,7 @@ use crate::own_networks::allows_with;
 use crate::scene::{Scene, read_json};
 
 const RUN: &str = "run --system shelf.toml --seed 1 --mode lockstep";
-const STALL: &str = "faults = []\n[[fault]]\nkind = 'stall'\nwhen = { site = 'Shelf::answer+lock.1' }\nfor = '300ms'";
+const STALL: &str = "faults = []\n[[fault]]\nkind = 'stall'\nwhen = { site = 'shelf.Shelf.answer+lock.1' }\nfor = '300ms'";
 
 /// Compiles the server into the directory `name` and into `name.jar`.
 fn build(scene: &Scene, name: &str, edit: [&str; 2]) {
@@ -120,6 +120,7 @@ fn a_thread_dump_names_a_deadlock_in_both_modes_and_changes_no_digest() {
             format!("run --system shelf.toml --seed 1 --mode {mode} --faults none --env BUG={bug}");
         let done = scene.whitewater(&format!("{run} --out out")).expect(VIOLATION);
         assert!(done.words().contains(&format!("no-progress (in {methods})")), "{}", done.words());
+        assert!(done.words().contains("in a deadlock"));
     }
 
     // A run of an earlier version takes no dump.

@@ -81,12 +81,20 @@ fn read(file: &File, path: &Path, scope: &Scope) -> Reading {
 }
 
 impl Breakpoints {
-    /// Plants the breakpoints of a file that a thread has just mapped at `address`.
-    pub(crate) fn on_map(&mut self, thread: &Thread, file: &File, address: u64) {
+    /// Plants the breakpoints of a file that a thread has just mapped at `address`. `has_classes`
+    /// says that it is a JVM whose methods are sites.
+    pub(crate) fn on_map(&mut self, thread: &Thread, file: &File, address: u64, has_classes: bool) {
         if thread.host >= self.hosts {
             return;
         }
         let path = link_of(file).unwrap_or_default();
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let is_included =
+            self.scope.include.iter().chain(&self.scope.only).any(|it| name.starts_with(it));
+        if has_classes && crate::jvm::is_common_jni(&name) && !is_included {
+            return;
+        }
+
         let planted = read(file, &path, &self.scope).and_then(|image| {
             let planted = self.add(image, file, thread, address);
             planted.map_err(|error| Some(format!("cannot be patched in memory: {error}")))

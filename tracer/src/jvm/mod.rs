@@ -25,7 +25,8 @@ pub use archive::sites_of;
 pub use changes::changes;
 pub use class_path::{is_jar, jars_below, with_dependencies};
 pub use library::{Position, Probe};
-pub use origin::{Selection, is_of_jdk, is_own_class};
+pub(crate) use origin::is_common_jni;
+pub use origin::{Selection, is_of_jdk, is_own_class, site_name};
 pub use thread_dump::blocked_threads;
 
 /// The name of a JVM's executable.

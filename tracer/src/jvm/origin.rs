@@ -18,6 +18,10 @@ const LIBRARIES: &str = "akka ch/qos com/alipay/hessian com/alipay/remoting com/
 const BORROWED: [&str; 8] =
     ["generated", "proto", "protobuf", "relocated", "repackaged", "shade", "shaded", "thirdparty"];
 
+/// Parts of the file names of these libraries' native code. They extract it under random names.
+const NATIVE: &str =
+    "rocksdbjni leveldbjni netty snappy zstd-jni lz4-java jansi jna jffi conscrypt";
+
 fn is_below(packages: &str, class: &str) -> bool {
     let is_parent = |it| class.strip_prefix(it).is_some_and(|rest| rest.starts_with('/'));
     packages.split_ascii_whitespace().any(is_parent)
@@ -33,6 +37,18 @@ pub fn is_own_class(class: &str) -> bool {
     let class = class.replace('.', "/");
     let is_borrowed = class.rsplit('/').skip(1).any(|it| BORROWED.contains(&it));
     !is_borrowed && !is_below(JDK, &class) && !is_below(LIBRARIES, &class)
+}
+
+/// Whether a file is the JNI part of a common library.
+pub(crate) fn is_common_jni(file_name: &str) -> bool {
+    NATIVE.split(' ').any(|it| file_name.contains(it))
+}
+
+/// The name of a site that is written as in a stack trace, such as `a.b.Class.method+lock.1`.
+pub fn site_name(dotted: &str) -> Option<String> {
+    let (function, position) = dotted.split_at(dotted.find('+').unwrap_or(dotted.len()));
+    let (class, method) = function.split_once("::").or(function.rsplit_once('.'))?;
+    Some(format!("{}::{method}{position}", class.replace('.', "/")))
 }
 
 /// The methods that get sites.

@@ -16,6 +16,7 @@ use crate::error::TraceError;
 use crate::fs::file::link_of;
 use crate::fs::mappings::Mapping;
 use crate::fs::watch::CrashPoint;
+use crate::jvm;
 use crate::kernel::digest::hash;
 use crate::kernel::state::Kernel;
 use crate::patching::go_draws::{self, Loaded};
@@ -62,7 +63,8 @@ impl Kernel {
     /// Makes the sites and the `rdrand` instructions of a private file mapping trap.
     pub(crate) fn patch_code(&mut self, at: usize, file: &File, bytes: Range<u64>, address: u64) {
         self.gdb(|gdb, _| gdb.lift_breakpoints(self.scheduler[at].process));
-        self.breakpoints.on_map(&self.scheduler[at], file, address);
+        let has_classes = self.view.classes.is_some() && self.process(at).name == jvm::EXECUTABLE;
+        self.breakpoints.on_map(&self.scheduler[at], file, address, has_classes);
         if !rdrand::patch(self.scheduler[at].id, file, bytes, address) {
             let path = link_of(file).unwrap_or_default();
             let what =

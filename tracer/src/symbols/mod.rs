@@ -338,8 +338,16 @@ impl Image {
     }
 
     /// The indices of the sites that `name` selects: the exact matches or, failing that, the sites
-    /// whose name ends with `name` after a `/` or `::`.
+    /// whose name ends with `name` after a `/` or `::`. A method may be written as in Java's stack traces.
     pub fn find(&self, name: &str) -> Vec<usize> {
+        let found = self.find_spelling(name);
+        match crate::jvm::site_name(name) {
+            Some(method) if found.is_empty() => self.find_spelling(&method),
+            _ => found,
+        }
+    }
+
+    fn find_spelling(&self, name: &str) -> Vec<usize> {
         match self.sites.binary_search_by(|it| it.name.as_str().cmp(name)) {
             Ok(index) => vec![index],
             Err(_) => {

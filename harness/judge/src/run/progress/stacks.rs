@@ -212,7 +212,10 @@ fn add_stacks<'a>(found: &mut Finding, stacks: &[&'a Stack]) -> Option<&'a Stack
     let first = *stacks.first()?;
     let shown = stacks.iter().take(STACKS_SHOWN);
     found.evidence.events = shown.map(|stack| describe(stack, usize::MAX)).collect();
-    found.check.reason += &format!("; {}", describe(first, 1));
+    let others = stacks[1..].iter().filter(|it| it.node == first.node && it.holder.is_some());
+    for stack in [&first].into_iter().chain(others.take(STACKS_SHOWN)) {
+        found.check.reason += &format!("; {}", describe(stack, 1));
+    }
     (first.obstacle != Obstacle::Send).then_some(first)
 }
 
@@ -222,6 +225,7 @@ fn describe(stack: &Stack, frames_max: usize) -> String {
         Obstacle::EndlessLoop => "computing",
         Obstacle::Spin => "spinning",
         Obstacle::Lock if stack.holder.is_some() && stack.lock.is_none() => "stopped",
+        Obstacle::Lock if stack.holder.is_some() => &format!("in a deadlock, {LOCK_WAIT}"),
         Obstacle::Lock => LOCK_WAIT,
         Obstacle::Send => "waiting to send on a channel",
     };
@@ -232,8 +236,10 @@ fn describe(stack: &Stack, frames_max: usize) -> String {
     };
     let places = Vec::from_iter(stack.frames.iter().take(frames_max).map(place)).join(", from ");
     let places = if places.is_empty() { "code without the product's symbols" } else { &places };
-    let held =
-        stack.holder.as_ref().map(|it| format!(", with a lock from {} {AWAITED}", place(it)));
+    let held = stack
+        .holder
+        .as_ref()
+        .map(|it| format!(", while holding a lock from {} {AWAITED}", place(it)));
     format!("{} has {tasks} {state} in {places}{}", stack.node, held.unwrap_or_default())
 }
 
