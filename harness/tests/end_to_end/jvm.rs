@@ -67,9 +67,10 @@ fn methods_are_sites_however_their_classes_are_loaded() {
     );
     let original = std::fs::read(scene.path("signed.jar")).unwrap();
 
-    // The key is new, so this run makes the copy. It must see the time that later runs see.
+    // The key is new, so this run makes the copy. It must see the time that later runs see, and
+    // read back a jar that it stores.
     system(&scene, "-jar {system_dir}/signed.jar", "");
-    scene.whitewater(&format!("{RUN} stall.toml --out first")).expect(VALID);
+    scene.whitewater(&format!("{RUN} stall.toml --env BUG=upload --out first")).expect(VALID);
     assert!(scene.whitewater("logs first/latest").words().contains("modified at 1000 ms"));
 
     for launch in [
@@ -113,7 +114,7 @@ fn a_soak_covers_methods_and_names_the_changed_ones() {
 fn a_thread_dump_names_a_deadlock_in_both_modes_and_changes_no_digest() {
     let Some(scene) = shelf("jvm-hangs") else { return };
     for (bug, mode, methods) in [
-        ("locks", "tcp", "Shelf::flush and Shelf::rotate"),
+        ("locks", "tcp --recovery-limit 1s", "Shelf::flush and Shelf::rotate"),
         ("monitors", "lockstep", "Shelf::compact and Shelf::rebuild"),
     ] {
         let run =

@@ -37,6 +37,7 @@ impl Times {
 struct Entry {
     number: Option<u64>,
     times: Option<Times>,
+    is_written: bool,
 }
 
 struct Device {
@@ -139,13 +140,20 @@ impl Inodes {
 
     /// Records a new file, which may reuse the number of a deleted one.
     pub(crate) fn create(&mut self, inode: Inode, now: Timestamp) {
-        self.entries.insert(inode, Entry { number: None, times: Some(Times::all(now)) });
+        let entry = Entry { number: None, times: Some(Times::all(now)), is_written: true };
+        self.entries.insert(inode, entry);
     }
 
     /// Records a change of a file's data or of a directory's entries.
     pub(crate) fn modify(&mut self, inode: Inode, now: Timestamp) {
         let times = self.times(inode, None, now);
         (times.modify, times.change) = (now, now);
+        self.entries.entry(inode).or_default().is_written = true;
+    }
+
+    /// Whether the run has created or changed a file.
+    pub(crate) fn is_written(&self, inode: Inode) -> bool {
+        self.entries.get(&inode).is_some_and(|it| it.is_written)
     }
 }
 

@@ -41,6 +41,11 @@ const RETURN: u8 = 177;
 const GETSTATIC: u8 = 178;
 const PUTSTATIC: u8 = 179;
 
+/// Whether a line of a log says that a class loader did not find this class.
+pub fn misses_helper(line: &str) -> bool {
+    line.contains(NAME) && ["NoClassDefFound", "ClassNotFound"].iter().any(|it| line.contains(it))
+}
+
 pub(super) fn class(name: &str, library: &str) -> Result<Vec<u8>> {
     let mut pool = Pool::empty();
     let is_loaded = pool.add_member(FIELD, [name, "isLoaded", "Z"])?;

@@ -24,6 +24,7 @@ mod thread_dump;
 pub use archive::sites_of;
 pub use changes::changes;
 pub use class_path::{is_jar, jars_below, with_dependencies};
+pub use helper::misses_helper;
 pub use library::{Position, Probe};
 pub(crate) use origin::is_common_jni;
 pub use origin::{Selection, is_of_jdk, is_own_class, site_name};

@@ -19,6 +19,8 @@ struct Thread<'a> {
     /// The class, method and source of each call, the innermost first.
     calls: Vec<Frame>,
     awaited: Option<u64>,
+    /// Whether its wait has a timeout, as in `tryLock`.
+    is_timed: bool,
     /// The monitor that it has released in `Object.wait`.
     released: Option<u64>,
     /// Its monitors, each with the index of the call that entered it.
@@ -51,6 +53,7 @@ impl Thread<'_> {
             return None;
         }
 
+        self.is_timed |= line.contains("Thread.State: TIMED_WAITING");
         let (action, rest) = line.strip_prefix("\t- ")?.split_once("<0x")?;
         let (lock, class) = (address(rest)?, rest.split_once("(a ").map_or("", |it| it.1));
         match action.trim_end() {
@@ -144,7 +147,8 @@ fn blocked(threads: &[Thread<'_>], deadlocks: &str) -> Vec<Task> {
         let is_cycle = walks[at] == Some(first) && next(at).is_some() && !path.is_empty();
         if is_cycle {
             let start = earlier.iter().position(|it| it.0 == at).map_or(0, |it| it + 1);
-            holders.extend(path[start..].iter().copied());
+            let is_endless = path[start..].iter().all(|it| !threads[it.0].is_timed);
+            holders.extend(path[start..].iter().copied().filter(|_| is_endless));
         } else if threads[at].awaited.is_none() {
             holders.extend(path.last().copied());
         }

@@ -1,6 +1,6 @@
 //! Leads a JVM from the product's jars and class files to their [rewritten copies](crate::jvm).
 //!
-//! The path of each `open` and `stat` is replaced. That works wherever the class path comes from: a
+//! The path of each `open`, `stat` and `access` is replaced. That works wherever the class path comes from: a
 //! wrapper script, a manifest, a class loader of the product, an image or a pack.
 
 use std::fs::File;
@@ -33,8 +33,9 @@ pub(super) fn substitute(
     r: &Registers,
 ) -> Result<Option<(usize, u64)>, TraceError> {
     let (dir, index) = match r.number() {
-        libc::SYS_open | libc::SYS_stat | libc::SYS_lstat => (AT_FDCWD, 0),
+        libc::SYS_open | libc::SYS_stat | libc::SYS_lstat | libc::SYS_access => (AT_FDCWD, 0),
         libc::SYS_openat | libc::SYS_newfstatat | libc::SYS_statx => (r.arg(0), 1),
+        libc::SYS_faccessat | libc::SYS_faccessat2 => (r.arg(0), 1),
         _ => return Ok(None),
     };
     let process = kernel.process(at);
@@ -62,11 +63,17 @@ pub(super) fn substitute(
 fn replacement(kernel: &mut Kernel, at: usize, path: &Path) -> io::Result<Option<PathBuf>> {
     let copy = match path.extension().unwrap_or_default().as_bytes() {
         b"jsa" => return Ok(jdk_archive(kernel, at, path)),
-        b"class" => copy_of_class(kernel, at, path)?,
-        _ if is_jar(path) => copy_of_jar(kernel, at, path)?,
+        b"class" if !is_data(kernel, at, path) => copy_of_class(kernel, at, path)?,
+        _ if is_jar(path) && !is_data(kernel, at, path) => copy_of_jar(kernel, at, path)?,
         _ => None,
     };
     Ok(copy.map(|it| Path::new(COPIES).join(it)))
+}
+
+/// A product that stores a jar must read back what it wrote.
+fn is_data(kernel: &Kernel, at: usize, path: &Path) -> bool {
+    let inode = open_file(kernel, at, path).and_then(|it| inode_of(&it).ok());
+    inode.is_some_and(|it| kernel.inodes.is_written(it))
 }
 
 /// The product's archive has the original classes. A JVM would refuse it, and then use none at all.

@@ -16,7 +16,13 @@ impl UncaughtError {
     /// The error that a line of a stack trace names. A lack of threads is the host's, and none.
     pub fn of(exception: &str) -> Option<UncaughtError> {
         match exception.split(':').next()?.trim_end() {
-            "java.lang.AssertionError" => Some(Self::AssertionError),
+            class
+                if class.ends_with("AssertionError")
+                    && class.contains('.')
+                    && !class.contains(' ') =>
+            {
+                Some(Self::AssertionError)
+            }
             "java.lang.OutOfMemoryError" if !exception.contains("native thread") => {
                 Some(Self::OutOfMemoryError)
             }

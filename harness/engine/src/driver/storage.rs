@@ -95,8 +95,15 @@ pub fn problem_above(path: &Path) -> Option<String> {
     path.ancestors().find(|path| path.is_dir()).and_then(problem)
 }
 
-/// A storage problem in `places` that may explain a node's unexpected exit.
+/// A storage problem in `places`, or a file of whitewater's that is missing, which may explain a
+/// node's unexpected exit.
 pub fn excuse(places: &[&Path], status: ExitStatus, log_tail: &[String]) -> Option<String> {
+    if log_tail.iter().any(|it| tracer::jvm::misses_helper(it)) {
+        return Some(
+            "its class loader cannot load the rewritten classes; set `jvm_sites = false`".into(),
+        );
+    }
+
     // Some runtimes catch the signal, print its name and exit.
     let names_signal = |line: &String| line.contains("SIGXFSZ");
     if matches!(status, ExitStatus::Signal { signal, .. } if signal == Signal::SIGXFSZ as i32)
@@ -140,6 +147,7 @@ mod tests {
         let ended = ExitStatus::Code { code: 1 };
         let excuse = |status, line: &str| excuse(&[dir.path()], status, &[line.to_owned()]);
         assert_eq!(excuse(ended, "assertion failed"), None);
+        assert!(excuse(ended, "java.lang.NoClassDefFoundError: a/WhitewaterSites1x0").is_some());
         let full = excuse(ended, "wal: No space left on device (os error 28)").unwrap();
         assert!(full.starts_with("the disk is full, by its log: wal"), "{full}");
         let limited = ExitStatus::Signal { signal: Signal::SIGXFSZ as i32, core: true };

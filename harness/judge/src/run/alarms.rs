@@ -279,7 +279,8 @@ pub fn exceptions(run: &RunDir, manifest: &Manifest) -> Vec<String> {
     let mut collector = Collector::default();
     let find = |previous: &str, text: &str| {
         // An executor catches an error, so that its thread lives on.
-        let is_of_java = java::ends_thread(previous, text) || UncaughtError::of(text).is_some();
+        let is_of_java =
+            java::uncaught(previous, text).is_some() || UncaughtError::of(text).is_some();
         (crash_log::is_uncaught(text) || is_of_java || Race::is_suggested(text)).then_some(0)
     };
     let has_crashed = |node: &&NodeId| {
@@ -333,23 +334,28 @@ fn scan_log(
         let text = String::from_utf8_lossy(&line);
         if let Some(text) = text.strip_prefix(label) {
             let found = find(&previous, text);
-            let may_be_fatal = found.is_none()
-                && !errors.is_empty()
-                && java::ends_thread(&previous, text)
-                && !is_cause_of_exit(manifest, node, text.trim_end());
+            let may_be_fatal = found.is_none() && !errors.is_empty();
+            let trace = may_be_fatal.then(|| java::uncaught(&previous, text)).flatten();
+            let trace = trace.filter(|it| !is_cause_of_exit(manifest, node, it.trim_end()));
 
-            if reported < number
-                && let Some(at) = found.or(may_be_fatal.then_some(0))
-                && !manifest.suppressed_output.iter().any(|it| it.covers(node, end - 1))
-            {
-                let from = if at < SHOWN_CHARS { 0 } else { at };
-                let needs_error = may_be_fatal.then_some(errors);
-                collector.alarm(node, number, end - 1, text[from..].trim_end(), needs_error);
-                reported = number;
-            } else {
+            let is_new = reported < number
+                && (found.is_some() || trace.is_some())
+                && !manifest.suppressed_output.iter().any(|it| it.covers(node, end - 1));
+            if !is_new {
                 collector.follow(text.trim_end());
+            } else if let Some(trace) = &trace {
+                let mut lines = trace.lines().map(str::trim_end);
+                collector.alarm(node, number, end - 1, lines.next().unwrap_or(""), Some(errors));
+                lines.for_each(|it| collector.follow(it));
+            } else {
+                let from = found.filter(|at| *at >= SHOWN_CHARS).unwrap_or(0);
+                collector.alarm(node, number, end - 1, text[from..].trim_end(), None);
             }
-            text.clone_into(&mut previous);
+
+            reported = if is_new { number } else { reported };
+            if !text.trim().is_empty() {
+                text.clone_into(&mut previous);
+            }
         }
 
         if line.ends_with(b"\n") {

@@ -10,6 +10,10 @@ use super::{GAP, is_frame};
 
 const CAUSED_BY: &str = "Caused by: ";
 const DEFAULT_HANDLER: &str = "Exception in thread \"";
+/// HotSpot prints this after the class if the handler itself fails, as on a full heap.
+const FAILED_HANDLER: &str = " thrown from the UncaughtExceptionHandler";
+/// HotSpot's last words with `-XX:+ExitOnOutOfMemoryError`.
+pub(super) const OUT_OF_MEMORY: &str = "Terminating due to java.lang.OutOfMemoryError";
 /// The lines of a message that may lie between an exception and its first frame.
 const MESSAGE_LINES: usize = 10;
 /// Beyond this many frames, the product's own is not looked for.
@@ -29,9 +33,11 @@ const CHECKERS: [&str; 9] = [
 ];
 /// Lower-case words of a handler of uncaught exceptions: any handler's, and those of ZooKeeper,
 /// Cassandra, Elasticsearch, Hadoop and Kafka's `ShutdownableThread`.
-const DEATHS: [&str; 9] = [
-    "uncaught",
-    "unhandled exception",
+const DEATHS: [&str; 11] = [
+    "uncaught exception",
+    "uncaught error",
+    "uncaught throwable",
+    "uncaughtexception",
     "thread died",
     "exception occurred from thread",
     "unrecoverable error, from thread",
@@ -41,23 +47,22 @@ const DEATHS: [&str; 9] = [
     "]: error due to",
 ];
 /// Lower-case stems of the messages of a shutdown.
-const SHUTDOWN: [&str; 10] = [
-    "shut",
-    "stop",
-    "clos",
-    "exit",
-    "terminat",
-    "halt",
-    "abort",
-    "interrupt",
-    "unrecoverable",
-    "fatal",
-];
+const SHUTDOWN: [&str; 6] = ["shut", "stop", "clos", "terminat", "abort", "interrupt"];
+/// Those that mean the whole process, and not a connection or a role.
+const EXIT: [&str; 4] = ["exit", "halt", "unrecoverable", "fatal"];
 /// A shutdown begins within this many messages of its cause.
 const SHUTDOWN_WITHIN: usize = 3;
-/// What a shutdown itself makes threads throw.
-const CONSEQUENCES: [&str; 6] =
-    ["Interrupt", "Closed", "RejectedExecution", "Cancellation", "java.net.", "Connection reset"];
+/// What a shutdown, also of a peer, makes threads throw.
+const CONSEQUENCES: [&str; 8] = [
+    "Interrupt",
+    "Closed",
+    "RejectedExecution",
+    "Cancellation",
+    "java.net.",
+    "Connection reset",
+    "Broken pipe",
+    "EOFException",
+];
 
 /// One exception of a chain of causes.
 struct Link {
@@ -70,8 +75,7 @@ pub(super) struct Trace(Vec<Link>);
 
 /// The exception and its message, if the line may begin a stack trace or a cause.
 pub fn exception(line: &str) -> Option<&str> {
-    let in_thread = line.strip_prefix(DEFAULT_HANDLER).and_then(|it| Some(it.split_once("\" ")?.1));
-    let text = in_thread.or(line.strip_prefix(CAUSED_BY)).unwrap_or(line).trim_end();
+    let text = of_handler(line).or(line.strip_prefix(CAUSED_BY)).unwrap_or(line).trim_end();
     let class = text.split(':').next()?;
     let is_name = class.chars().all(|it| it.is_alphanumeric() || "._$".contains(it));
     let is_qualified =
@@ -80,13 +84,38 @@ pub fn exception(line: &str) -> Option<&str> {
     (is_name && (is_qualified || is_usual)).then_some(text)
 }
 
-/// Whether a line begins the stack trace of an exception that has ended its thread.
-pub fn ends_thread(previous: &str, line: &str) -> bool {
+/// What follows the words of the JVM's own handler. Other output may precede them in the line.
+fn of_handler(line: &str) -> Option<&str> {
+    match line.split_once(FAILED_HANDLER) {
+        Some((before, _)) => before.rsplit(' ').next(),
+        None => Some(line.rsplit_once(DEFAULT_HANDLER)?.1.split_once("\" ")?.1),
+    }
+}
+
+/// The stack trace of an exception that has ended its thread, if it begins in this line. A record in
+/// JSON has all of it. `previous` is the last line that is not blank.
+pub fn uncaught(previous: &str, line: &str) -> Option<String> {
+    let (record, trace) = match line.starts_with('{') && line.contains("\\n\\tat ") {
+        true => (line, trace_in(&serde_json::from_str(line).ok()?)?.to_owned()),
+        false if line.contains('\x1b') => (previous, super::without_colour(line)),
+        false => return ends_thread(previous, line).then(|| line.to_owned()),
+    };
+    ends_thread(record, trace.lines().next()?).then_some(trace)
+}
+
+fn trace_in(value: &serde_json::Value) -> Option<&str> {
+    match value.as_object() {
+        Some(fields) => fields.values().find_map(trace_in),
+        None => value.as_str().filter(|it| it.contains("\n\tat ")),
+    }
+}
+
+fn ends_thread(previous: &str, line: &str) -> bool {
     if line.starts_with(CAUSED_BY) || exception(line).is_none() {
         return false;
     }
     let previous = previous.to_lowercase();
-    line.starts_with(DEFAULT_HANDLER) || DEATHS.iter().any(|it| previous.contains(it))
+    of_handler(line).is_some() || DEATHS.iter().any(|it| previous.contains(it))
 }
 
 /// The exception with which a report begins, and its causes.
@@ -186,16 +215,19 @@ pub(super) fn cause_of_shutdown(lines: &[String]) -> Option<Trace> {
     }
 
     // From the end, as long as at least half of the later messages speak of a shutdown.
-    let (mut messages, mut of_shutdown, mut since_last, mut found) = (0, 0, 0, None);
+    let (mut messages, mut of_shutdown, mut since_last, mut found) = (0, 0, 0, Vec::new());
     for at in (0..lines.len()).rev() {
         if is_start(&at) {
-            let record = at.checked_sub(1).map_or("", |it| &lines[it]);
+            let record = lines[..at]
+                .iter()
+                .rev()
+                .take(2)
+                .find(|it| !it.trim().is_empty())
+                .map_or("", |it| it);
             let begins_shutdown =
                 speaks_of_shutdown(record) || of_shutdown > 0 && since_last < SHUTDOWN_WITHIN;
             if begins_shutdown && 2 * of_shutdown >= messages && is_severe(record, &lines[at]) {
-                found = Trace::at(lines, at)
-                    .filter(|it| !is_consequence(&lines[it.ends()[1]]))
-                    .or(found);
+                found.extend(Trace::at(lines, at).map(|it| (it, has_any(record, &EXIT))));
             }
         } else if !is_frame(&lines[at]) && !lines[at].starts_with(CAUSED_BY) {
             messages += 1;
@@ -209,12 +241,22 @@ pub(super) fn cause_of_shutdown(lines: &[String]) -> Option<Trace> {
             }
         }
     }
-    found
+
+    // The earliest of those that are likeliest to be no mere consequence, and to have ended the process.
+    let ranked = found
+        .into_iter()
+        .rev()
+        .map(|(trace, says_exit)| ((is_consequence(&lines[trace.ends()[1]]), !says_exit), trace));
+    ranked.filter(|it| it.0 != (true, true)).min_by_key(|it| it.0).map(|it| it.1)
 }
 
 fn speaks_of_shutdown(line: &str) -> bool {
+    has_any(line, &SHUTDOWN) || has_any(line, &EXIT)
+}
+
+fn has_any(line: &str, stems: &[&str]) -> bool {
     let line = line.to_lowercase();
-    SHUTDOWN.iter().any(|it| line.contains(it))
+    stems.iter().any(|it| line.contains(it))
 }
 
 fn is_severe(record: &str, line: &str) -> bool {
@@ -261,6 +303,29 @@ mod tests {
     }
 
     #[test]
+    fn the_error_of_a_connection_does_not_hide_the_one_that_ended_the_process() {
+        let frame = "\n\tat a.Net.read(Net.java:9)\n";
+        let closing = format!("ERROR Closing a socket\njava.io.EOFException{frame}INFO closed\n");
+        let shutdown = "INFO stopping\n".repeat(30);
+        for (end, expected) in [
+            (format!("ERROR run failed\n\na.Gap{frame}{shutdown}"), "a.Gap in a.Net.read"),
+            (
+                format!("ERROR closing\na.Old{frame}FATAL exiting\na.Gap{frame}"),
+                "a.Gap in a.Net.read",
+            ),
+            (
+                format!("FATAL\njava.net.BindException{frame}{shutdown}"),
+                "java.net.BindException in",
+            ),
+            ("FATAL Halting, because of a gap\n".to_owned(), "because of a gap"),
+            (format!("{OUT_OF_MEMORY}: Java heap space\n"), "OutOfMemoryError"),
+        ] {
+            let found = identity(&format!("{closing}{end}"));
+            assert!(found.as_ref().is_some_and(|it| it.contains(expected)), "{found:?}");
+        }
+    }
+
+    #[test]
     fn the_released_identity_is_that_of_the_wrapper() {
         let log = excerpt(&WRAPPED.replace("FRAMES", ""));
         assert!(
@@ -275,6 +340,17 @@ mod tests {
         let error = "java.lang.AssertionError: x";
         assert!(ends_thread("", &format!("Exception in thread \"a\" {error}")));
         assert!(ends_thread("WARN Exception occurred from thread a", error));
+        assert!(!ends_thread("WARN [uncaught-monitor] rejected a request", error));
+        for (previous, line) in [
+            ("", format!("tick{DEFAULT_HANDLER}a\" {DEFAULT_HANDLER}b\" {error}")),
+            ("", format!("Exception: java.lang.AssertionError{FAILED_HANDLER} in thread \"a\"")),
+            ("Uncaught exception", format!("\x1b[31m{error}")),
+            ("", format!(r#"{{"m":"Uncaught exception","e":{{"s":"{error}\n\tat a.B.c(B)"}}}}"#)),
+        ] {
+            let trace =
+                Vec::from_iter(uncaught(previous, &line).unwrap().lines().map(String::from));
+            assert!(chain(&trace).any(|it| it.starts_with("java.lang.AssertionError")), "{line}");
+        }
         assert!(
             !ends_thread("WARN a request failed", error)
                 && !ends_thread("Uncaught exception", "INFO up")

@@ -162,6 +162,10 @@ fn locate(lines: &[String]) -> Vec<usize> {
 
 /// Like [`locate`], but `None` unless the log has a crash message.
 fn locate_crash(lines: &[String]) -> Option<Vec<usize>> {
+    if lines.last().is_some_and(|it| it.starts_with(java::OUT_OF_MEMORY)) {
+        return Some(vec![lines.len() - 1]);
+    }
+
     let last = locate_last_report(lines);
     // The JVM's report of a signal, or a native library's assertion, says more than an exception.
     let is_native = |at: usize| {

@@ -191,7 +191,13 @@ fn stuck(
     let mut heuristics = manifest.scenario.heuristics.iter().flatten();
     let never_served = activity.kinds.iter().all(|it| it.succeeded() == 0)
         && heuristics.any(|it| it == Heuristic::EarlyStart.name());
-    let undecided = if never_served {
+    let mut stacks =
+        manifest.internal.stacks.iter().filter(|it| node.is_none_or(|node| it.node == *node));
+    let has_deadlock = stacks.any(super::stacks::is_in_cycle);
+    let undecided = if has_deadlock {
+        // No longer wait, and no faster host, would end it.
+        None
+    } else if never_served {
         let why = "the cluster never served, and faults preceded its first election \
                    (--heuristics no-early-start prevents that)";
         Some(why.to_owned())
@@ -202,6 +208,7 @@ fn stuck(
 
     let probes = match manifest.scenario.mode {
         Mode::Lockstep => "in virtual time".to_owned(),
+        _ if has_deadlock => "a thread dump shows a deadlock".to_owned(),
         _ => format!("{} probes of the host were on time", recovery.probes),
     };
     let reason = match &undecided {

@@ -151,6 +151,11 @@ fn place(stack: &Stack) -> String {
     format!("in {}", stack.frames.first().map(short_name).unwrap_or_default())
 }
 
+/// Whether a thread waits for a lock whose holder waits for it, without a timeout.
+pub(super) fn is_in_cycle(stack: &Stack) -> bool {
+    stack.holder.is_some() && stack.lock.is_some()
+}
+
 /// Whether a finding is a hang that is named by a wait for a lock. A thread may spin by design.
 pub fn is_located_hang(finding: &Finding) -> bool {
     let is_named = finding.check.name == LIVENESS && finding.signature.cause().contains("(in ");
@@ -225,7 +230,7 @@ fn describe(stack: &Stack, frames_max: usize) -> String {
         Obstacle::EndlessLoop => "computing",
         Obstacle::Spin => "spinning",
         Obstacle::Lock if stack.holder.is_some() && stack.lock.is_none() => "stopped",
-        Obstacle::Lock if stack.holder.is_some() => &format!("in a deadlock, {LOCK_WAIT}"),
+        Obstacle::Lock if is_in_cycle(stack) => &format!("in a deadlock, {LOCK_WAIT}"),
         Obstacle::Lock => LOCK_WAIT,
         Obstacle::Send => "waiting to send on a channel",
     };
@@ -236,11 +241,13 @@ fn describe(stack: &Stack, frames_max: usize) -> String {
     };
     let places = Vec::from_iter(stack.frames.iter().take(frames_max).map(place)).join(", from ");
     let places = if places.is_empty() { "code without the product's symbols" } else { &places };
-    let held = stack
-        .holder
-        .as_ref()
-        .map(|it| format!(", while holding a lock from {} {AWAITED}", place(it)));
-    format!("{} has {tasks} {state} in {places}{}", stack.node, held.unwrap_or_default())
+    // A dump does not show where a thread took a `java.util.concurrent` lock.
+    let held = match &stack.holder {
+        None => String::new(),
+        Some(it) if Some(it) == stack.frames.first() => format!(", while holding a lock {AWAITED}"),
+        Some(it) => format!(", while holding a lock from {} {AWAITED}", place(it)),
+    };
+    format!("{} has {tasks} {state} in {places}{held}", stack.node)
 }
 
 /// A name without Go's import path and pointer receiver. In a signature, `*` would be a wildcard.

@@ -61,6 +61,9 @@ impl Traced {
         let why = match self.files_without_sites().next() {
             _ if self.examines_jvm() && !self.sites.rewrites_classes => "`jvm_sites` is false",
             Some(first) => first,
+            None if self.examines_jvm() => {
+                "the JVM loaded no rewritten class, or may not call `System.load`"
+            }
             None => "`[sites]` selects none of their code",
         };
         Some(format!("the nodes have no sites: {why}"))
