@@ -1,28 +1,34 @@
 # A check of pull requests on GitHub Actions: the stored regressions, then a soak that fails only for what
 # the change introduced.
+# It needs install-whitewater.sh, in which you name the source of whitewater.
 name: whitewater
 on: pull_request
 permissions:
   contents: read
-env:
-  # The URL of a release archive of whitewater. It stands here because pull requests from forks get no `vars`.
-  WHITEWATER_URL: "" # FILL IN: https://HOST/PATH/ARCHIVE.tar.gz
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 40
+    timeout-minutes: 70
     steps:
       - uses: actions/checkout@v6
         with:
           # A pull request is checked out as a merge commit, whose first parent is the base.
           fetch-depth: 2
+      - uses: actions/cache/restore@v5
+        id: cached
+        with:
+          path: .whitewater
+          key: whitewater-${{ runner.arch }}-${{ hashFiles('install-whitewater.sh') }}
       - name: Install whitewater
-        run: |
-          cd "$(mktemp -d)"
-          curl -fsSL -O "${WHITEWATER_URL:?set it in this workflow file}" -O "$WHITEWATER_URL.sha256"
-          sha256sum --check ./*.sha256
-          tar -xzf ./*.tar.gz --strip-components 1
-          pwd >> "$GITHUB_PATH"
+        env:
+          WHITEWATER_URL: ${{ vars.WHITEWATER_URL }}
+        run: sh install-whitewater.sh && echo "$PWD/.whitewater/bin" >> "$GITHUB_PATH"
+      # A job that fails later saves no cache by itself.
+      - uses: actions/cache/save@v5
+        if: steps.cached.outputs.cache-hit != 'true'
+        with:
+          path: .whitewater
+          key: ${{ steps.cached.outputs.cache-primary-key }}
       - name: Allow user namespaces, which Ubuntu 24.04 restricts
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - name: Build the change and its base

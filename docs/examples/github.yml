@@ -1,5 +1,5 @@
 # A nightly soak test on GitHub Actions.
-# Set the repository variable WHITEWATER_URL to the URL of a release archive.
+# It needs install-whitewater.sh, in which you name the source of whitewater.
 name: soak
 on:
   schedule:
@@ -14,18 +14,24 @@ jobs:
     timeout-minutes: 350
     steps:
       - uses: actions/checkout@v6
+      - uses: actions/cache/restore@v5
+        id: cached
+        with:
+          path: .whitewater
+          key: whitewater-${{ runner.arch }}-${{ hashFiles('install-whitewater.sh') }}
       - name: Install whitewater
         env:
           WHITEWATER_URL: ${{ vars.WHITEWATER_URL }}
-        run: |
-          cd "$(mktemp -d)"
-          curl -fsSL -O "${WHITEWATER_URL:?set this repository variable}" -O "$WHITEWATER_URL.sha256"
-          sha256sum --check ./*.sha256
-          tar -xzf ./*.tar.gz --strip-components 1
-          pwd >> "$GITHUB_PATH"
+        run: sh install-whitewater.sh && echo "$PWD/.whitewater/bin" >> "$GITHUB_PATH"
+      # A job that fails later saves no cache by itself.
+      - uses: actions/cache/save@v5
+        if: steps.cached.outputs.cache-hit != 'true'
+        with:
+          path: .whitewater
+          key: ${{ steps.cached.outputs.cache-primary-key }}
       - name: Allow user namespaces, which Ubuntu 24.04 restricts
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      # Build your server here.
+      # Build your server here, unless your system file has a `build` command.
       - name: Restore the last night
         # Only the default branch has scheduled runs. The first night has nothing to restore.
         continue-on-error: true

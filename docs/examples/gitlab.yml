@@ -1,33 +1,69 @@
-# A nightly soak test on GitLab: add it to .gitlab-ci.yml, and a pipeline schedule to the project.
-# Set the CI/CD variable WHITEWATER_URL to the URL of a release archive.
-soak:
-  # Any image that has curl and can build your node.
-  image: buildpack-deps:bookworm
-  rules:
-    - if: $CI_PIPELINE_SOURCE == "schedule" && $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
-  # Earlier nights. GitLab keeps the caches of protected branches apart from the others.
-  cache:
-    # A key must not contain a slash, which a branch's name may.
-    key: soak-$CI_COMMIT_REF_SLUG
-    when: always
-    paths:
-      - earlier
-  # GitLab.com's hosted runners end every job after 3 hours. One is left for builds and the upload.
-  timeout: 3h
-  script:
+# A check of merge requests and a nightly soak on GitLab. Add a pipeline schedule to the project for the nights.
+# It needs install-whitewater.sh, in which you name the source of whitewater.
+.whitewater:
+  # Any image that has Rust and can build your node.
+  image: rust:1.95
+  before_script:
     # Lockstep keeps the nodes' data in /dev/shm, which Docker limits to 64 MB. GitLab.com's privileged runners can remount it.
     - |
       if [ "$(df -k --output=size /dev/shm | tail -n 1)" -le 65536 ]; then
         mount -o remount,size=50% /dev/shm || echo "warning: /dev/shm may fill up; raise shm_size in the runner's [runners.docker]"
       fi
+    - if [ -f go.mod ] || [ -f client/go.mod ]; then apt-get update && apt-get install -y golang-go; fi
+    - if [ -f pom.xml ]; then apt-get update && apt-get install -y default-jdk-headless maven; fi
+    - sh install-whitewater.sh && export PATH="$PWD/.whitewater/bin:$PATH"
+  cache:
+    - &program
+      key:
+        files: [install-whitewater.sh]
+      when: always
+      paths: [.whitewater]
+
+# A merge request fails only for what it introduced. The main branch must meet the contract, and pass seeded fault schedules.
+whitewater:
+  extends: .whitewater
+  timeout: 70m
+  rules:
+    - if: $CI_PIPELINE_SOURCE == "schedule"
+      when: never
+    - if: $CI_PIPELINE_SOURCE == "merge_request_event" || $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
+  variables:
+    # The merge base may be any number of commits back.
+    GIT_DEPTH: "0"
+  script:
     - |
-      (
-        cd "$(mktemp -d)"
-        curl -fsSL -O "${WHITEWATER_URL:?set this variable}" -O "$WHITEWATER_URL.sha256"
-        sha256sum --check ./*.sha256
-        tar -xzf ./*.tar.gz --strip-components 1
-        install whitewater /usr/local/bin/
-      )
+      base=$(mktemp -d)
+      # A merged results pipeline tests the merge with the target branch, and the others test the source branch.
+      commit=${CI_MERGE_REQUEST_TARGET_BRANCH_SHA:-${CI_MERGE_REQUEST_DIFF_BASE_SHA:-}}
+      if [ -n "$commit" ]; then git worktree add --detach "$base" "$commit"; fi
+      if [ -f "$base/system.toml" ]; then
+        whitewater soak --for 5m --system system.toml --base "$base/system.toml" --allow-doubts
+      else
+        whitewater conform system.toml
+        whitewater run --system system.toml --mode lockstep --seed 1..101 --until violation
+      fi
+  after_script:
+    - mkdir -p results && tar -czf results.tar.gz results
+  artifacts:
+    when: on_failure
+    paths:
+      - results.tar.gz
+    reports:
+      junit: results/soaks/2*/junit.xml
+
+soak:
+  extends: .whitewater
+  # GitLab.com's hosted runners end every job after 3 hours. One is left for builds and the upload.
+  timeout: 3h
+  rules:
+    - if: $CI_PIPELINE_SOURCE == "schedule" && $CI_COMMIT_BRANCH == $CI_DEFAULT_BRANCH
+  cache:
+    - *program
+    # Earlier nights. A key must not contain a slash, which a branch's name may.
+    - key: soak-$CI_COMMIT_REF_SLUG
+      when: always
+      paths: [earlier]
+  script:
     # To accept a red night, commit the copy that its summary names.
     - touch known.toml
     - whitewater soak --for 2h --min-runs 50 --system ./system.toml --mode lockstep --out soaks --earlier earlier --known known.toml

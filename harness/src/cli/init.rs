@@ -28,7 +28,7 @@ pub struct Arguments {
     #[arg(long, value_name = "FILE", value_parser = super::scenario_flags::compose)]
     #[arg(conflicts_with_all = ["directory", "lang", "product", "ci", "format"])]
     compose: Option<String>,
-    /// The CI job to write.
+    /// The CI for which to write a check of changes and a nightly soak.
     #[arg(long, value_enum, default_value = "github")]
     ci: Ci,
     /// Output format.
@@ -79,11 +79,12 @@ pub fn main(arguments: &Arguments) -> u8 {
         Language::Java => (kit::JAVA, "my-raft"),
     };
     let mut files = [files, &kit::SCHEMAS].concat();
-    files.extend(match arguments.ci {
-        Ci::Github => Some(kit::GITHUB),
-        Ci::Gitlab => Some(kit::GITLAB),
-        Ci::None => None,
-    });
+    let jobs = match arguments.ci {
+        Ci::Github => kit::GITHUB,
+        Ci::Gitlab => kit::GITLAB,
+        Ci::None => &[],
+    };
+    files.extend(jobs);
     let directory = arguments.directory.clone().unwrap_or_else(|| default.into());
     if let Err(why) = kit::write(&files, &directory) {
         return usage_error(&why);
@@ -99,6 +100,13 @@ pub fn main(arguments: &Arguments) -> u8 {
     page.line("README.md says what to change. In that directory, try:");
     page.line("  whitewater conform system.toml");
     page.line("  whitewater run --system system.toml --mode lockstep");
+    if !jobs.is_empty() {
+        page.gap();
+        page.paragraph(
+            0,
+            &format!("Before you push, name whitewater's repository in {}.", kit::INSTALLER.0),
+        );
+    }
     output::print(page);
     exit_code::VALID
 }

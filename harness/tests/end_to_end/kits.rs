@@ -23,6 +23,27 @@ fn init_completes_a_partial_kit_and_overwrites_nothing() {
 }
 
 #[test]
+fn the_installer_of_the_jobs_names_what_is_missing_and_reuses_a_cached_build() {
+    let scene = Scene::new("init-ci");
+    scene.whitewater("init --ci gitlab mine").expect(VALID);
+    assert!(fs::read_to_string(scene.path("mine/.gitlab-ci.yml")).unwrap().contains("--known"));
+    let install = || {
+        let mut shell = std::process::Command::new("sh");
+        shell.arg("install-whitewater.sh").env_remove("WHITEWATER_URL");
+        shell.current_dir(scene.path("mine")).output().unwrap()
+    };
+
+    assert!(String::from_utf8_lossy(&install().stderr).contains("repository: set it in"));
+    fs::create_dir_all(scene.path("mine/.whitewater/bin")).unwrap();
+    std::os::unix::fs::symlink(
+        crate::support::whitewater(),
+        scene.path("mine/.whitewater/bin/whitewater"),
+    )
+    .unwrap();
+    assert!(install().stdout.starts_with(b"whitewater "));
+}
+
+#[test]
 fn init_writes_the_schema_that_the_system_file_names() {
     let scene = Scene::new("init-schema");
     scene.whitewater("init mine").expect(VALID);

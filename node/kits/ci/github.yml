@@ -1,4 +1,5 @@
 # A pull request fails only for what it introduced. The main branch must meet the contract, and pass seeded fault schedules.
+# It needs install-whitewater.sh, in which you name the source of whitewater.
 name: whitewater
 on:
   pull_request:
@@ -6,25 +7,30 @@ on:
     branches: [main, master]
 permissions:
   contents: read
-env:
-  # The URL of a release archive of whitewater. It stands here because pull requests from forks get no `vars`.
-  WHITEWATER_URL: "" # FILL IN: https://HOST/PATH/ARCHIVE.tar.gz
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 70
     steps:
       - uses: actions/checkout@v6
         with:
           # A pull request is checked out as a merge commit, whose first parent is the base.
           fetch-depth: 2
+      - uses: actions/cache/restore@v5
+        id: cached
+        with:
+          path: .whitewater
+          key: whitewater-${{ runner.arch }}-${{ hashFiles('install-whitewater.sh') }}
       - name: Install whitewater
-        run: |
-          cd "$(mktemp -d)"
-          curl -fsSL -O "${WHITEWATER_URL:?set it in this workflow file}" -O "$WHITEWATER_URL.sha256"
-          sha256sum --check ./*.sha256
-          tar -xzf ./*.tar.gz --strip-components 1
-          pwd >> "$GITHUB_PATH"
+        env:
+          WHITEWATER_URL: ${{ vars.WHITEWATER_URL }}
+        run: sh install-whitewater.sh && echo "$PWD/.whitewater/bin" >> "$GITHUB_PATH"
+      # A job that fails later saves no cache by itself.
+      - uses: actions/cache/save@v5
+        if: steps.cached.outputs.cache-hit != 'true'
+        with:
+          path: .whitewater
+          key: ${{ steps.cached.outputs.cache-primary-key }}
       - name: Allow user namespaces, which Ubuntu 24.04 restricts
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - if: github.event_name == 'pull_request'

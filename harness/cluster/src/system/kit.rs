@@ -11,9 +11,16 @@ pub use super::built_in::{
     PYTHON_KIT as PYTHON, RUST_KIT as RUST,
 };
 
-pub const GITHUB: File =
-    (".github/workflows/whitewater.yml", include_str!("../../../../node/kits/ci/github.yml"));
-pub const GITLAB: File = (".gitlab-ci.yml", include_str!("../../../../node/kits/ci/gitlab.yml"));
+/// The jobs of each CI: the check of a change, and the nightly soak.
+pub const GITHUB: &[File] = &[
+    (".github/workflows/whitewater.yml", include_str!("../../../../node/kits/ci/github.yml")),
+    (".github/workflows/soak.yml", include_str!("../../../../docs/examples/github.yml")),
+    INSTALLER,
+];
+pub const GITLAB: &[File] =
+    &[(".gitlab-ci.yml", include_str!("../../../../docs/examples/gitlab.yml")), INSTALLER];
+pub const INSTALLER: File =
+    ("install-whitewater.sh", include_str!("../../../../docs/examples/install-whitewater.sh"));
 
 /// The JSON Schemas with which an editor completes and explains keys.
 pub const SCHEMAS: [File; 3] = [
@@ -22,6 +29,7 @@ pub const SCHEMAS: [File; 3] = [
     ("schemas/known-failures.json", include_str!("../../../../docs/schemas/known-failures.json")),
 ];
 const SYSTEM_SCHEMA: &str = "schemas/system.json";
+const OUTPUTS_OF_CI: &str = "/.whitewater/\n/earlier/\n/races/\n/soaks/\n";
 
 /// Writes files into a directory, and names the system after it. Nothing is overwritten. Files that
 /// already have the right content are accepted, so a second call completes an interrupted one.
@@ -31,6 +39,8 @@ pub fn write(files: &[File], directory: &Path) -> Result<(), String> {
         let path = directory.join(name);
         let text = match name {
             "system.toml" => format!("#:schema ./{SYSTEM_SCHEMA}\n\n{}", renamed(text, directory)),
+            _ if name == INSTALLER.0 => pinned(text),
+            ".gitignore" => format!("{text}{OUTPUTS_OF_CI}"),
             _ => text.to_owned(),
         };
         match path.symlink_metadata() {
@@ -52,6 +62,12 @@ pub fn write(files: &[File], directory: &Path) -> Result<(), String> {
         results::write_atomically(&path, text.as_bytes()).map_err(|error| error.to_string())?;
     }
     Ok(())
+}
+
+/// Makes the jobs build this very release, if its commit is known.
+fn pinned(installer: &str) -> String {
+    let commit = crate::host::release::commit().unwrap_or_default();
+    installer.replacen("revision=\"\"", &format!("revision=\"{commit}\""), 1)
 }
 
 /// Sets the system file's `name` to the directory's name, if that is a plain word.
