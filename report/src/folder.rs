@@ -144,7 +144,7 @@ fn causes(soak: &str, summary: &Json) -> Markup {
         @if !rows.is_empty() {
             table #causes {
                 caption { "Causes in the latest soak " (Shown(soak)) }
-                tr { @for name in ["cause", "damage", "runs", "since earlier soaks", "last soaks", "reports"] { th { (name) } } }
+                tr { @for name in ["cause", "symptom", "runs", "since earlier soaks", "failure rate", "reports"] { th { (name) } } }
                 @for row in &rows {
                     tr {
                         @for key in ["cause", "damage", "runs", "status"] { td { (Shown(text(&row[key]))) } }
@@ -176,7 +176,7 @@ fn older_row(cause: &Json, runs: &Json) -> Json {
     json!({
         "cause": text(&cause["signature"]).to_owned() + mark("is_known", " (known)"),
         "damage": Vec::from_iter(damage.map(text)).join("; then "),
-        "runs": runs + mark("is_damped", ", damped"),
+        "runs": runs + mark("is_damped", ", suppressed"),
         "status": cause["status"].as_str().unwrap_or("no earlier soak"),
     })
 }

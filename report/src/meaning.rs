@@ -219,9 +219,10 @@ const MEANINGS: &[Meaning] = &[
     Meaning {
         name: "log-alarms",
         question: "whether a node logged an alarm",
-        expected: "no log line reports a data race, or matches the system file's `alarms`",
-        violated: "Log alarm: a node logged a data race, or a line that matches the system file's \
-                   `alarms`, such as a panic.",
+        expected: "no log line reports a data race or a JVM's uncaught error, or matches the system \
+                   file's `alarms`",
+        violated: "Log alarm: a node logged a data race, an uncaught error of a JVM, or a line that \
+                   matches the system file's `alarms`, such as a panic.",
         remedy: Remedy::WholeRun,
     },
     Meaning {
@@ -331,7 +332,7 @@ impl Remedy {
                 "Compare what the node sent with node/protocol/PROTOCOL.md; its log is in the run's \
                  directory under nodes/."
             }
-            Remedy::WholeRun => "Run it again and let it finish.",
+            Remedy::WholeRun => "Only a run that is not interrupted can be valid.",
             Remedy::MoreActivity => {
                 "Run longer (--time-limit 2m) or with more clients (--clients 20); --min-ok says how \
                  many operations must succeed."

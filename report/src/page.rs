@@ -471,7 +471,7 @@ impl Page<'_> {
         html! {
             @if self.verdict.caveats().next().is_some() {
                 section {
-                    h2 { "Caveats of the tracer" }
+                    h2 { "Warnings" }
                     ul { @for caveat in self.verdict.caveats() { li { (Shown(caveat)) } } }
                 }
             }

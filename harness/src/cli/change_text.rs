@@ -18,9 +18,9 @@ use super::verdict_text::TEXT_AT;
 fn heading(page: &mut Page, standing: Standing, text: &str) {
     let label = match standing {
         Standing::Introduced => (RED, "introduced"),
-        Standing::Lead => (RED, "lead"),
+        Standing::Lead => (RED, "probable"),
         Standing::Uncompared => (YELLOW, "uncompared"),
-        Standing::Doubt => (YELLOW, "doubt"),
+        Standing::Doubt => (YELLOW, "unconfirmed"),
         Standing::InBase => (BOLD, "in base"),
     };
     page.item(0, label, TEXT_AT, text);

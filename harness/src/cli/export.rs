@@ -121,7 +121,7 @@ fn write_pack(run: &RunDir, manifest: &Manifest, out: Option<&Path>) -> Result<(
     }
     if manifest.internal.host.is_none() && count > 0 {
         output::print_note(
-            "the run was not traced, so a replay also needs its interpreters and shared libraries",
+            "the run was not under ptrace, so a replay also needs its interpreters and shared libraries",
         );
     }
     if let Some(names) = Secrets::of_run(run).names() {

@@ -57,8 +57,8 @@ fn defaults() -> String {
     format!(
         "{header}Defaults:{header:#}\n  \
          Flags override the scenario file, which overrides `[defaults]` in the system\n  \
-         file. Most built-in products set their own cluster size and rate there.\n  \
-         \"Traced\" means an unmodified binary in lockstep. Systems that declare long\n  \
+         file. Most built-in servers set their own cluster size and rate there.\n  \
+         \"ptrace\" means an unmodified binary in lockstep. Systems that declare long\n  \
          election timeouts or block intervals get longer faults, and may run longer.\n  \
          Traced stdio nodes have their own (docs/reference/workloads.md#maelstrom).\n  \
          Each run records its effective settings in run.json.\n\n"
@@ -131,7 +131,7 @@ pub fn run() -> String {
                 ),
                 (
                     "whitewater run --system etcd --nodes 3 --mode lockstep --seed 7 --repeat 2",
-                    "unmodified etcd, traced in virtual time; both runs must be identical",
+                    "unmodified etcd, in virtual time; both runs must be identical",
                 ),
                 ("whitewater run --regressions regressions", "saved scenarios as regression tests"),
                 ("whitewater run --seed 1..9 --rate 100 --jobs 4", "four real-time runs at a time"),
@@ -145,7 +145,7 @@ pub fn soak() -> String {
     defaults()
         + &help(
             &[
-                ("whitewater soak --for 8h --system ./my.toml", "a night of runs with fresh seeds"),
+                ("whitewater soak --for 8h --system ./my.toml", "a nightly soak with fresh seeds"),
                 (
                     "whitewater soak --for 1h --mode lockstep --vary nodes=3,5 --vary faults=kill,all",
                     "each combination in turn",

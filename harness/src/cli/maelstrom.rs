@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use checker::transactions::Isolation;
-use clap::error::{ContextKind, ErrorKind};
 use clap::{Args, FromArgMatches as _, Subcommand};
 use cluster::host::machine;
 use cluster::host::shell::quoted;
@@ -260,11 +259,8 @@ pub fn main(Command::Test(test): &Command) -> anyhow::Result<u8> {
 }
 
 /// Replaces clap's suggestion when `run` or `soak` gets a flag of Maelstrom.
-pub fn hint(error: &clap::Error) -> Option<String> {
-    std::env::args_os().nth(1).filter(|command| command == "run" || command == "soak")?;
-    let flag = error.get(ContextKind::InvalidArg)?.to_string();
-    let ours = match &*flag {
-        _ if error.kind() != ErrorKind::UnknownArgument => return None,
+pub fn hint(flag: &str) -> Option<String> {
+    let ours = match flag {
         "--bin" => "--node",
         "-w" => "--workload",
         "--node-count" => "--nodes",

@@ -11,6 +11,7 @@ mod documented;
 mod exec;
 mod explain;
 mod export;
+mod guesses;
 mod help;
 mod init;
 mod json_array;
@@ -230,7 +231,7 @@ pub fn main() -> ExitCode {
             return ExitCode::from(exit_code::VALID);
         }
         Err(error) => {
-            match maelstrom::hint(&error) {
+            match guesses::hint(&error) {
                 Some(hint) => output::print_error(&hint.trim_start_matches("error: ")),
                 None => output::print_usage(&error.render().to_string()),
             }

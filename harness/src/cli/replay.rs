@@ -46,7 +46,7 @@ pub struct Arguments {
     /// With --variants: judge only the run's first failure, or this one, and merely list others.
     #[arg(long, value_name = "SIGNATURE", require_equals = true, requires = "variants")]
     same_failure: Option<Option<Signature>>,
-    /// Keep a lockstep run identical up to TIME, and draw everything after it from SEED.
+    /// Keep a lockstep run identical up to TIME, and take all later random choices from SEED.
     #[arg(long, value_name = "TIME:SEED", conflicts_with_all = ["times", "variants"])]
     branch: Option<Branch>,
     /// Parallel runs [default: the number of CPUs with --variants, else 1].

@@ -130,7 +130,7 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
             return Err(usage("name one run of this soak with --seed").into());
         }
         Some(file) => PartialSettings::read(file)
-            .map_err(|error| usage(as_system(file).unwrap_or(error.to_string())))?,
+            .map_err(|error| usage(as_system("run", file).unwrap_or(error.to_string())))?,
         None => PartialSettings::default(),
     };
     let given = search::run::overlaid(file, arguments.flags.scenario());
@@ -234,7 +234,7 @@ fn notes(prepared: &Prepared, verbose: bool) {
 }
 
 /// The advice for a system that was given in the place of a scenario.
-fn as_system(file: &std::path::Path) -> Option<String> {
+pub(super) fn as_system(command: &str, file: &std::path::Path) -> Option<String> {
     let name = file.to_str()?;
     let flag = if cluster::system::is_compose(file) {
         "--compose"
@@ -242,7 +242,7 @@ fn as_system(file: &std::path::Path) -> Option<String> {
         cluster::system::System::load(name).ok().map(|_| "--system")?
     };
     Some(format!(
-        "{} is a system, and not a scenario:\n  whitewater run {flag} {}",
+        "{} is a system, and not a scenario:\n  whitewater {command} {flag} {}",
         results::shown(file),
         cluster::host::shell::quoted(name)
     ))

@@ -20,7 +20,7 @@ pub struct OverrideFlags {
     #[arg(long, value_name = "NAME=VALUE", value_parser = variable, help_heading = "System")]
     #[arg(hide_short_help = true)]
     env: Vec<(String, String)>,
-    /// Outcomes of power loss in traced lockstep: `ext4-xfs` or the stricter `posix` [default:
+    /// Outcomes of power loss under ptrace: `ext4-xfs` or the stricter `posix` [default:
     /// ext4-xfs].
     #[arg(long, value_name = "MODEL", help_heading = "System", hide_short_help = true)]
     disk_model: Option<DiskModel>,
@@ -83,7 +83,7 @@ pub struct ScenarioFlags {
     compose: Option<String>,
     #[command(flatten)]
     pub overrides: OverrideFlags,
-    /// Cluster size [default: the system file's, else 5; traced stdio 3].
+    /// Cluster size [default: the system file's, else 5; stdio under ptrace 3].
     #[arg(long, help_heading = "System")]
     nodes: Option<u32>,
     /// `lockstep` is deterministic; `tcp` and `stdio` run in real time [default: the system file's
@@ -106,7 +106,7 @@ pub struct ScenarioFlags {
     /// late-sync].
     #[arg(long, value_parser = disk, help_heading = "System", hide_short_help = true)]
     disk: Option<Disk>,
-    /// Key of the random draws for latency, message loss and fsync time in lockstep: the sequence
+    /// Key of the random choices of latency, message loss and fsync time in lockstep: the sequence
     /// number (`by-number`) or the virtual time (`by-time`) [default: by-number].
     #[arg(long, help_heading = "System", hide_short_help = true)]
     draws: Option<Draws>,
@@ -150,11 +150,11 @@ pub struct ScenarioFlags {
     #[arg(long, value_name = "VALUE", allow_negative_numbers = true, help_heading = "Workload")]
     #[arg(hide_short_help = true)]
     pub init: Option<String>,
-    /// Concurrent clients [default: the system file's, else 10; lockstep 12; traced 6].
+    /// Concurrent clients [default: the system file's, else 10; lockstep 12; ptrace 6].
     #[arg(long, help_heading = "Workload", hide_short_help = true)]
     clients: Option<u32>,
     /// Total operations per second, or `inf` for no limit [default: the system file's or the
-    /// workload's, else inf; lockstep 100; traced 10].
+    /// workload's, else inf; lockstep 100; ptrace 10].
     #[arg(long, help_heading = "Workload", hide_short_help = true)]
     rate: Option<f64>,
     /// Number of active keys [default: 5; lockstep 2].
@@ -166,7 +166,7 @@ pub struct ScenarioFlags {
     /// Indeterminate operations after which a key is retired [default: 8].
     #[arg(long, help_heading = "Workload", hide_short_help = true)]
     unknowns_per_key: Option<u32>,
-    /// Client request timeout [default: the system file's, else 1s; lockstep 250ms; traced 1s].
+    /// Client request timeout [default: the system file's, else 1s; lockstep 250ms; ptrace 1s].
     #[arg(long, help_heading = "Workload", hide_short_help = true)]
     op_timeout: Option<Span>,
     /// Neighbours in the `broadcast` workload: `grid`, `line`, `total`, `tree2`, `tree3` or `tree4`
@@ -197,15 +197,15 @@ pub struct ScenarioFlags {
     #[arg(hide_short_help = true)]
     heuristics: Option<Vec<String>>,
     /// Mean interval between fault injections [default: the system file's, else 1500ms; lockstep
-    /// 300ms; traced 800ms].
+    /// 300ms; ptrace 800ms].
     #[arg(long, help_heading = "Faults", hide_short_help = true)]
     fault_interval: Option<Span>,
-    /// Mean fault duration [default: the system file's, else 2s; lockstep 500ms; traced 800ms].
+    /// Mean fault duration [default: the system file's, else 2s; lockstep 500ms; ptrace 800ms].
     #[arg(long, help_heading = "Faults", hide_short_help = true)]
     fault_duration: Option<Span>,
 
     /// Duration of the workload under faults [default: the system file's, else 60s; lockstep 4s;
-    /// traced 20s].
+    /// ptrace 20s].
     #[arg(long, help_heading = "Length")]
     time_limit: Option<Span>,
     /// Timeout for the nodes to become ready at first start [default: the system file's, else 60s].
@@ -215,14 +215,14 @@ pub struct ScenarioFlags {
     #[arg(long, help_heading = "Length", hide_short_help = true)]
     recovery_limit: Option<Span>,
     /// Wall-clock limit, after which the run is stopped and checked [default: the limits above plus
-    /// 5m; in lockstep 2m plus 5 times the time limit, or 20 times if traced].
+    /// 5m; in lockstep 2m plus 5 times the time limit, or 20 times under ptrace].
     #[arg(long, help_heading = "Length", hide_short_help = true)]
     wall_limit: Option<Span>,
 
     /// Time and memory limit of the checks [default: 60s,4GiB].
     #[arg(long, help_heading = "Verdict", hide_short_help = true)]
     budget: Option<BudgetLimits>,
-    /// Minimum number of successful operations; with fewer, the run is vacuous [default: the system
+    /// Minimum number of successful operations; with fewer, the run is `unknown` [default: the system
     /// file's, else 100; lockstep 20].
     #[arg(long, help_heading = "Verdict", hide_short_help = true)]
     min_ok: Option<u64>,

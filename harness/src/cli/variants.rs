@@ -246,7 +246,7 @@ fn print(
         page.paragraph(TEXT_AT, &format!("{failed} of {runs}: {kind}"));
     }
 
-    match recurrence.map(|it| (it.presence, format!("Without the branches, {it}."))) {
+    match recurrence.map(|it| (it.presence, format!("Under other seeds, {it}."))) {
         Some((Presence::Gone, text)) if recurrence.is_some_and(|it| it.before.is_none()) => {
             page.item(0, (YELLOW, "not seen"), TEXT_AT, &text);
         }

@@ -319,7 +319,7 @@ pub fn unchecked(verdict: &RunVerdict) -> Option<String> {
 /// Writes the tracer's unsupported syscalls, and the reasons why the run may not repeat.
 pub fn write_caveats(page: &mut Page, verdict: &RunVerdict) {
     for caveat in verdict.caveats() {
-        page.item(0, (YELLOW, "caveat"), TEXT_AT, &plain(caveat));
+        page.item(0, (YELLOW, "warning"), TEXT_AT, &plain(caveat));
     }
 }
 
@@ -404,7 +404,14 @@ fn finding(page: &mut Page, check: &Check, verbose: bool) {
         page.paragraph(0, headline);
         page.gap();
     }
-    page.paragraph(0, &check.detail());
+    // The headline and the diagram say what a stale read is. Its proof is a chain of orderings.
+    let is_stale_read = Evidence::of(check).anomaly.as_deref() == Some("stale-read")
+        && check.name == "linearizable";
+    let hides_proof = is_stale_read && !verbose && check.headline().is_some();
+    page.paragraph(
+        0,
+        &if hides_proof { "--verbose shows the proof.".into() } else { check.detail() },
+    );
     page.gap();
     if check.outside_model {
         page.paragraph(

@@ -21,7 +21,7 @@ const RESUMING: &str =
     "continue next nexti step stepi finish until advance jump signal run start starti";
 /// Without its tracer, each syscall that the seccomp filter intercepts would fail.
 const CANNOT_RESUME: &str = "A frozen node cannot continue. Run debug again with a later --at. \
-    Only a traced run continues, and only without --core.";
+    Only a run under ptrace continues, and only without --core.";
 
 /// The TIDs of a process, in the order in which gdb numbers them.
 fn threads(pid: i32) -> Vec<i32> {

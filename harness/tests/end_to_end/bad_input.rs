@@ -20,6 +20,9 @@ const REFUSED: &[(&str, &str)] = &[
         "run --time-limit 5",
         "invalid value '5' for '--time-limit <TIME_LIMIT>': `5` is not a duration",
     ),
+    ("run --for 10s", "`--time-limit` sets the length of a run"),
+    ("soak --duration 1h", "`--for` sets the length of a soak"),
+    ("soak no-program.toml", "is a system, and not a scenario"),
     ("run --mode udp", "invalid value 'udp' for '--mode <MODE>': `udp` is not a mode: tcp"),
     ("run --system no-program.toml --mode stdio", "does not offer mode stdio: it offers tcp"),
     (

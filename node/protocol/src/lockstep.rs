@@ -287,7 +287,7 @@ mod tests {
         assert!(breach(&[r#"{"idle":{"step":5,"wake_ns":100}}"#], None).contains("not later"));
         assert_eq!(breach(&[r#"{"idle":{"step":5,"wake_ns":null}}"#], None), "");
         for line in ["", "hello", "[]", "{", "7", r#"{"write":{}}"#, "{} {}", "\u{fffd}"] {
-            assert!(breach(&[line], None).contains("no envelope and no effect"), "{line}");
+            assert!(breach(&[line], None).contains("which carries the protocol"), "{line}");
         }
         let long = "x".repeat(1000);
         assert!(breach(&[&long], None).len() < 500);

@@ -262,24 +262,24 @@ fn names(nodes: &[NodeId]) -> String {
 fn healed(event: &FaultEvent, group: Option<Group>) -> Option<String> {
     let targets = listed(event.targets.iter().map(|id| id.as_str()));
     Some(match group {
-        Some(Group::Kill | Group::Damage) => format!("{targets} may restart"),
+        Some(Group::Kill | Group::Damage) => format!("the downtime of {targets} ends"),
         Some(Group::Restart) => match event.healing().restarted {
             Some(nodes) => format!("restart of {}", names(&nodes)),
-            None => format!("{targets} may restart"),
+            None => format!("the downtime of {targets} ends"),
         },
-        Some(Group::Upgrade) => format!("the version change of {targets} is over"),
+        Some(Group::Upgrade) => format!("the version change of {targets} ends"),
         Some(Group::Disk) => format!("the disk of {targets} works again"),
-        Some(Group::Pause) => format!("{targets} may resume (SIGCONT)"),
+        Some(Group::Pause) => format!("{targets} gets SIGCONT"),
         Some(Group::Process) if event.fault == "process-kill" => {
-            format!("the killed process of {targets} may restart")
+            format!("the downtime of the killed process of {targets} ends")
         }
-        Some(Group::Process) => format!("the stopped process of {targets} may resume (SIGCONT)"),
-        Some(Group::Twins) => "the partition between the twins is over".to_owned(),
+        Some(Group::Process) => format!("the stopped process of {targets} gets SIGCONT"),
+        Some(Group::Twins) => "the partition between the twins is healed".to_owned(),
         Some(Group::Lie) => format!("the order to lie is lifted for {targets}"),
         Some(Group::Clock) => format!("the clock of {targets} is restored"),
         Some(Group::Membership) => "the original membership is requested".to_owned(),
         Some(Group::Adversary) => "GST: the held messages are delivered".to_owned(),
-        Some(Group::Stall) => format!("the stalled thread of {targets} may continue"),
+        Some(Group::Stall) => format!("the stall of {targets} ends"),
         Some(Group::Mitm) => "the man in the middle leaves".to_owned(),
         // A leadership transfer has nothing to undo.
         Some(Group::Transfer) => return None,
@@ -294,8 +294,11 @@ fn healed(event: &FaultEvent, group: Option<Group>) -> Option<String> {
         )
         | Some(Group::Tcp)
         | None => match targets.as_str() {
-            "" => format!("{} is over", crate::vacuity::kind_of(&event.fault)),
-            _ => format!("{} of {targets} is over", crate::vacuity::kind_of(&event.fault)),
+            "" => format!("the fault {} is healed", crate::vacuity::kind_of(&event.fault)),
+            _ => format!(
+                "the fault {} on {targets} is healed",
+                crate::vacuity::kind_of(&event.fault)
+            ),
         },
     })
 }

@@ -119,7 +119,7 @@ impl Need {
     pub fn name(self) -> &'static str {
         match self {
             Need::RoutedClients => "mode stdio or protocol lockstep",
-            Need::Sockets => "mode tcp or traced lockstep",
+            Need::Sockets => "mode tcp, or an unmodified binary in lockstep",
             Need::OwnedClocks => "mode lockstep, or an explicit request (`--faults clock`)",
             Need::OwnedDisks => "mode lockstep",
             Need::DiskErrors | Need::Sites => "traced lockstep",
@@ -130,7 +130,7 @@ impl Need {
                 "nodes with the feature `key-exchange`; over TCP, the framing `lines`"
             }
             Need::OwnClients => "built-in clients, not a `client` program",
-            Need::Restarts => "real time or traced lockstep",
+            Need::Restarts => "real time, or an unmodified binary in lockstep",
             Need::Upgrade => "a second version (`--upgrade-to`)",
             Need::Processes => "`[processes]` in the system file",
             Need::ProcessRestarts => {

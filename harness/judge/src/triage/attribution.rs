@@ -59,9 +59,9 @@ impl std::fmt::Display for Standing {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Standing::InBase => "already in the base",
-            Standing::Doubt => "doubt",
+            Standing::Doubt => "unconfirmed",
             Standing::Uncompared => "not compared",
-            Standing::Lead => "lead",
+            Standing::Lead => "probable regression",
             Standing::Introduced => "introduced",
         })
     }
@@ -173,7 +173,7 @@ pub enum Open {
     Unexamined,
     #[error("it did not recur")]
     NoRecurrence,
-    #[error("the trials are too few to prove that the change is to blame, and do not clear it")]
+    #[error("the reruns are too few to prove that the change is to blame, and do not clear it")]
     FewFailures,
     #[error("the base fails comparably, but perhaps from another bug with this signature")]
     Unspecific,

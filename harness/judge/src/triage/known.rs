@@ -24,7 +24,7 @@ use crate::signature::Signature;
 const LINES_MOVED_MAX: u32 = 30;
 
 /// How the reason of a suggested entry begins.
-pub const BLANK_REASON: &str = "where it is being fixed";
+pub const BLANK_REASON: &str = "TODO: link to the issue";
 pub const GUESSED_REASON: &str = "may be: ";
 
 /// The known failures of a soak or a regression test.

@@ -124,13 +124,13 @@ fn needed_at(before: Option<Rate>, looks: u32) -> Option<u32> {
 /// `it recurs in 0 of 40, and it failed 9 of 20 before`, and what is lacking for a decision.
 impl std::fmt::Display for Recurrence {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let now = format!("it recurs in {} of {}", self.now.failed, self.now.runs);
+        let now = format!("it recurs in {} of {} runs", self.now.failed, self.now.runs);
         match self.before {
             _ if self.is_same_build => {
                 return write!(f, "{now}, but the binary and the settings are those that failed");
             }
             Some(Rate { failed, runs }) => {
-                write!(f, "{now}, and it failed {failed} of {runs} before")?
+                write!(f, "{now}, and it failed {failed} of {runs} runs before")?
             }
             None if self.now.failed > 0 || self.now.runs == 0 => {
                 write!(f, "{now}, and its earlier rate is unknown")?

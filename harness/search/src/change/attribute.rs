@@ -247,7 +247,7 @@ impl Attributor<'_> {
         let doubt = decision.err().map(|open| match (open, &measured.handicap) {
             (Open::NoBase, Some(why)) => format!("{open}, because {why}"),
             _ if trials.exact.is_lead() && !trials.score().is_lead() => format!(
-                "both builds have the signature, but the candidate has this very finding in {} runs, and the base in {}",
+                "both builds have the signature, but the new build has this very finding in {} runs, and the base in {}",
                 trials.exact.candidate, trials.exact.base
             ),
             _ => open.to_string(),

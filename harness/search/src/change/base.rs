@@ -28,7 +28,7 @@ const SAME_BUILD: &str = "--base names the build under test, so no failure can c
 /// The start of a caveat.
 pub const UNCOMPARED: &str = "a regression counts as the base's if it is in what both builds use:";
 const FORMS: &str = "expected a built binary, a system file, or a release such as etcd@3.6.1";
-const OWN_PATH: &str = "the base does not work at the candidate's path, so it ran at its own, which may move its schedule";
+const OWN_PATH: &str = "the base does not work at the new build's path, so it ran at its own, which may move its schedule";
 
 const SHELLS: [&str; 5] = ["sh", "bash", "dash", "ash", "zsh"];
 /// The extensions of the files that interpreters and virtual machines run.
@@ -143,7 +143,7 @@ impl Base {
         };
         let _ = std::fs::remove_dir_all(finished.run_dir.path());
         Err(format!(
-            "it loads the candidate's {}: give --base the system file of a whole checkout, which names its libraries below {{system_dir}}",
+            "it loads the new build's {}: give --base the system file of a whole checkout, which names its libraries below {{system_dir}}",
             results::shown(&path)
         ))
     }

@@ -44,12 +44,12 @@ impl Report<'_> {
         let Rates { candidate, base } = self.conclusion.rates;
         if candidate.runs > 0 {
             let text = format!(
-                "the candidate fails in {} of {} runs, and the base in {} of {}, under fresh seeds",
+                "the new build fails in {} of {} runs, and the base in {} of {}, under fresh seeds",
                 candidate.failed, candidate.runs, base.failed, base.runs
             );
             facts.push(prose("rates", text));
         }
-        facts.push(prose("trials", doubt.clone().unwrap_or_default()));
+        facts.push(prose("reruns", doubt.clone().unwrap_or_default()));
 
         match first_difference {
             Some(first) => facts.extend([
@@ -57,7 +57,7 @@ impl Report<'_> {
                     "histories",
                     format!("the builds first differ at operation {}", first.operation),
                 ),
-                verbatim("candidate", first.candidate.clone()),
+                verbatim("new build", first.candidate.clone()),
                 verbatim("base", first.base.clone()),
             ]),
             None if self.is_introduced() => {

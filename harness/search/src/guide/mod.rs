@@ -106,7 +106,7 @@ impl Search {
             Search::Random => None,
             Search::Guided => obstacle(prepared),
             Search::Episodes | Search::Sequences => obstacle(prepared)
-                .or((!is_product).then_some("a product in traced lockstep"))
+                .or((!is_product).then_some("an unmodified server in lockstep"))
                 .or(has_fraction.then_some("a scenario without --min-ok-fraction")),
         }
     }

@@ -104,7 +104,7 @@ pub fn scenario(
 
     let pack = pack::unpack(listing, manifest, &contents)?;
     if manifest.internal.host.is_none() {
-        frontend.note("the run was not traced, so it uses this host's libraries, and the programs in its PATH");
+        frontend.note("the run was not under ptrace, so it uses this host's libraries, and the programs in its PATH");
     }
     for (path, why) in pack.listing.omitted().filter(|(path, _)| !pack.copy_of(path).exists()) {
         let variables =

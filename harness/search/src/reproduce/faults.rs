@@ -205,7 +205,7 @@ impl Translation {
                 Some("majorities-ring") => "partition-ring",
                 _ => "partition-halves",
             };
-            self.list(call, "its sides are drawn anew");
+            self.list(call, "its sides are chosen at random");
             self.inject(kind, at, Vec::new(), &Json::Null);
             return Some(());
         };
@@ -345,7 +345,7 @@ impl Translation {
             _ => "one",
         };
         if extent != "all" {
-            self.list(call, "its targets are drawn anew");
+            self.list(call, "its targets are chosen at random");
         }
         self.inject(&format!("{group}-{extent}"), at, Vec::new(), &Json::Null);
         Some(())

@@ -232,7 +232,7 @@ impl Reproduction {
             if lacks_nodes || DESTRUCTIVE.iter().any(|it| fault.kind.starts_with(it)) {
                 fault.targets.clear();
                 fault.params.clear();
-                problem = Some("targets and parameters are drawn anew".to_owned());
+                problem = Some("targets and parameters are chosen at random".to_owned());
             }
             if fault.trigger.is_some() && self.admit(&fault, requested).is_err() {
                 fault.trigger = None;

@@ -111,7 +111,7 @@ fn only_what_a_result_confirms_is_translated_silently() {
         ),
         (
             &[("kill", "nil", "nil")],
-            &["kill-one  1.. {}", r#"nemesis operation "kill": its targets are drawn anew"#],
+            &["kill-one  1.. {}", r#"nemesis operation "kill": its targets are chosen at random"#],
         ),
     ];
     for (operations, expected) in cases {

@@ -212,7 +212,7 @@ fn start_error(why: &str, recorder: &Recorder, run_dir: &RunDir) -> String {
 
     let notes = manifest.internal.commands.iter().flat_map(|it| &it.notes);
     for caveat in manifest.caveats.iter().chain(notes) {
-        error += &format!("\ncaveat: {}", manifest.name_services(caveat, &[]));
+        error += &format!("\nwarning: {}", manifest.name_services(caveat, &[]));
     }
     if manifest.caveats.iter().any(|it| it.contains("io_uring")) {
         error += "\nif the server needs io_uring, run it in real time: --mode tcp";

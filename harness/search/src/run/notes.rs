@@ -39,7 +39,7 @@ impl Prepared {
         if self.scenario.disk_model.is_some()
             && (!self.backend().is_traced() || scenario.disk == Disk::Real)
         {
-            warnings.push("`disk_model` is ignored: it needs power loss in traced lockstep".into());
+            warnings.push("`disk_model` is ignored: it needs power loss, and an unmodified binary in lockstep".into());
         }
         if scenario.variants.is_some() {
             warnings.push("`variants` is ignored: it applies to `run --regressions`".into());

@@ -266,7 +266,7 @@ fn check(scenario: &Settings, system: &System) -> Result<Workloads, UsageError> 
             || has_quiet_times(scenario, system)
             || scenario.upgrade_to.is_some())
     {
-        let why = "needs a product in traced lockstep, without an upgrade, `availability` or a confirmation depth";
+        let why = "needs an unmodified server in lockstep, without an upgrade, `availability` or a confirmation depth";
         return Err(UsageError(format!("`[[episode]]` {why}")));
     }
     Workloads::new(scenario, system)

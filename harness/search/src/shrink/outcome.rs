@@ -139,7 +139,7 @@ impl Shrunk {
 
         let rate = match self.depends_on_seed() {
             Some(true) => {
-                format!("It depends on its seed: it fails with {failed} of {runs} other seeds.")
+                format!("It fails with only {failed} of {runs} other seeds.")
             }
             Some(false) => format!("It also fails with {failed} of {runs} other seeds."),
             None => {

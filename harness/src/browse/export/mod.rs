@@ -29,9 +29,8 @@ pub fn lcov(run: &RunDir) -> Result<String, String> {
     let coverage = CodeCoverage::read(run.path()).map_err(|error| error.to_string())?;
     Some(coverage.lcov()).filter(|text| !text.is_empty()).ok_or_else(|| {
         let why = match coverage.report() {
-            None => {
-                "only a complete run in traced lockstep, of nodes with sites, records it".to_owned()
-            }
+            None => "only a complete lockstep run of unmodified binaries with sites, records it"
+                .to_owned(),
             Some(report) if report.binaries.is_empty() => report.headline(),
             Some(_) => "its binaries have no line tables".to_owned(),
         };

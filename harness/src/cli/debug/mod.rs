@@ -46,7 +46,7 @@ pub struct Arguments {
     /// Run a command in the node's directory, instead of a shell.
     #[arg(long, value_name = "COMMAND", group = "tool")]
     exec: Option<String>,
-    /// Start gdb. In a traced run it can continue, forwards and backwards.
+    /// Start gdb. With unmodified binaries it can continue, forwards and backwards.
     #[arg(long, group = "tool")]
     gdb: bool,
     /// Run this gdb command and exit; repeatable. Implies --gdb.
@@ -269,7 +269,7 @@ pub(super) fn require_stub(replay: &Replay, flag: &str) -> Result<(), UsageError
     match replay.prepared.backend().is_traced() {
         true => Ok(()),
         false => Err(usage(format!(
-            "{flag} needs a traced run. In protocol lockstep, add a log line and replay: that does not move the schedule"
+            "{flag} needs a run under ptrace. In protocol lockstep, add a log line and replay: that does not move the schedule"
         ))),
     }
 }

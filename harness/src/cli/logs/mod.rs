@@ -64,7 +64,7 @@ pub struct Arguments {
     /// Show only lines whose text matches this regular expression.
     #[arg(long, value_name = "REGEX")]
     grep: Option<Regex>,
-    /// Replay a traced run, and add a line whenever a node reaches a function or FILE:LINE:
+    /// Replay an unmodified binary, and add a line whenever a node reaches a function or FILE:LINE:
     /// `LOCATION[, EXPRESSION...] [if CONDITION]`. Repeatable; needs gdb.
     #[arg(long, value_name = "STATEMENT")]
     print: Vec<Statement>,

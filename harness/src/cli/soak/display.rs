@@ -121,7 +121,7 @@ fn describe(
     }
     let cases = tally.suspicions.iter().flat_map(|it| it.cases());
     if let open @ 1.. = cases.map(|it| it.open.len()).sum::<usize>() {
-        line += &format!(", {}", plural(open as u64, "open suspicion"));
+        line += &format!(", {}", plural(open as u64, "unexamined failure"));
     }
     for (key, group) in &tally.groups {
         let title = key.title();
@@ -217,7 +217,7 @@ fn result(summary: &Summary, folder: &Path) -> Page {
 
     disruption(&mut page, summary.disruption);
     for caveat in summary.caveats.iter().filter(|it| !warnings.contains(it)).take(LISTED_MAX) {
-        page.item(0, (YELLOW, "caveat"), TEXT_AT, &plain(caveat));
+        page.item(0, (YELLOW, "warning"), TEXT_AT, &plain(caveat));
     }
     if let Some(text) = unchecked(summary) {
         page.item(0, (YELLOW, "unchecked"), TEXT_AT, &format!("not checked {text}"));

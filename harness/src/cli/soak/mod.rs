@@ -130,7 +130,7 @@ struct CriteriaFlags {
     /// Known failures, each with an expiry date (a TOML file; docs/guide/soak.md#known-failures).
     #[arg(long, value_name = "FILE", help_heading = "Verdict")]
     known: Option<PathBuf>,
-    /// With --base, list doubts and pass: failures that the base lacked, if nothing else points to the change.
+    /// With --base, pass despite unconfirmed failures: the base lacked them, but nothing else points to the change.
     #[arg(long, help_heading = "Verdict", hide_short_help = true)]
     allow_doubts: bool,
     /// Fail on the open bugs that the system file lists, too.
@@ -217,7 +217,8 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
 fn prepare(arguments: &Arguments, known: Known) -> Result<Soak, String> {
     let text = |error: results::Error| error.to_string();
     let file = match &arguments.scenario {
-        Some(path) => PartialSettings::read(path).map_err(text)?,
+        Some(path) => PartialSettings::read(path)
+            .map_err(|error| super::run::as_system("soak", path).unwrap_or(text(error)))?,
         None => PartialSettings::default(),
     };
     let first_seed = arguments.seed.or(file.seed);

@@ -135,7 +135,7 @@ impl<'a> Subject<'a> {
             | AnyJson | RequestFields | Deduplicates | Malformed | Hint
                 if self.is_product() =>
             {
-                "not for products"
+                "not for unmodified servers"
             }
             InvalidConfig | ConfigFields | Stops | Addressing | Pipelining
                 if !self.system.ports.is_empty() =>
@@ -158,7 +158,7 @@ impl<'a> Subject<'a> {
             {
                 "one node"
             }
-            PeerAddresses | Framing if self.mode != Mode::Tcp => "no mode tcp",
+            PeerAddresses | Framing if self.mode != Mode::Tcp => "only in --mode tcp",
             Framing if self.system.peer_framing == WireFraming::Opaque => "no `peer_framing`",
             Restarts | Durable if !model.durable => "not `durable`",
             Deduplicates if !model.retry_safe => "not `retry_safe`",
@@ -170,9 +170,9 @@ impl<'a> Subject<'a> {
             Idle | Wakes | Halts | Forgets | LateSync
                 if self.backend() != Backend::ProtocolLockstep =>
             {
-                "no mode lockstep"
+                "only for the lockstep protocol"
             }
-            Deterministic if self.mode != Mode::Lockstep => "no mode lockstep",
+            Deterministic if self.mode != Mode::Lockstep => "only in --mode lockstep",
             Halts if !self.offers("halt") => "no feature `halt`",
             Forgets if !self.offers("forgetful-disk") => "no feature `forgetful-disk`",
             LateSync if !self.offers("late-sync") => "no feature `late-sync`",

@@ -33,8 +33,8 @@ pub enum Breach {
     },
     /// A line is not a valid envelope, effect or `idle`.
     #[error(
-        "a line that is no envelope and no effect: {line}; expected one JSON object with src, dest \
-         and body, or with one of trace, write, fsync, apply, idle"
+        "it printed {line} to stdout, which carries the protocol: log to stderr. Each line must be a JSON \
+         object with src, dest and body, or with one of trace, write, fsync, apply, idle"
     )]
     NotALine {
         /// The truncated line.

@@ -278,7 +278,8 @@ pub fn remarks(key: &GroupKey, group: &Group, tally: &Tally) -> Vec<String> {
             Refusal::Text => "its finding lacks the text of `contains`".to_owned(),
             Refusal::Lacks(steps) => format!("it occurred without {steps}"),
             Refusal::Unlisted => {
-                "its check reached a limit or a doubt, and did not list every finding".to_owned()
+                "its check reached a limit or missing evidence, and did not list every finding"
+                    .to_owned()
             }
         };
         format!("the entry \"{}\" does not accept it: {why}", entry.reason)

@@ -112,7 +112,7 @@ impl ChangeFailure {
         };
         let parts = [
             score(self.seeds, "seeds that only one build fails"),
-            self.suspicions.first().and_then(|it| score(it.score, "trials")),
+            self.suspicions.first().and_then(|it| score(it.score, "reruns")),
             findings(open(Open::NoRecurrence), "did not recur"),
             findings(open(Open::SharedPart), "on the base too in a part of the run"),
             findings(open(Open::Unexamined), "not examined")
@@ -176,8 +176,8 @@ impl ChangeSummary {
         let result = match worst {
             Standing::Introduced => format!("The change introduced {failures}"),
             Standing::Lead => format!(
-                "The change is suspected: the soak has {} against it",
-                plural(count, "lead")
+                "The change is suspected: the soak found {}",
+                plural(count, "probable regression")
             ),
             Standing::Uncompared => format!("The base could not be tested for {failures}"),
             Standing::Doubt if self.is_any_unexamined => {
@@ -185,7 +185,7 @@ impl ChangeSummary {
             }
             Standing::Doubt if self.has_base => format!(
                 "Nothing points to the change in {runs}, apart from {}",
-                plural(count, "doubt")
+                plural(count, "unconfirmed failure")
             ),
             Standing::InBase if outcome == Outcome::Passed => {
                 format!("The change introduced no failure in {runs}")
@@ -239,7 +239,7 @@ impl ChangeSummary {
             let _ = writeln!(out, "| {title} | {} | {} |", failure.standing, failure.evidence());
         }
         if self.failures.first().is_some_and(|it| it.standing == Standing::Doubt) {
-            out += "\nA doubt is a failure that the base did not have in the same form under the same seed. It may be a rare regression, or an open bug that the change has moved.";
+            out += "\nThe base did not have an unconfirmed failure in the same form under the same seed. It may be a rare regression, or an open bug that the change has moved.";
             out += if self.failures.iter().any(|it| it.is_counting) {
                 " `--allow-doubts` lets it pass once it has been examined.\n"
             } else {

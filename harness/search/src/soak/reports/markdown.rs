@@ -182,7 +182,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     if let Some(episodes) = &summary.episodes {
         let _ = write!(
             out,
-            "\n## Episodes\n\n{}.\n\n| subject | points | disturbed | rivals that it never met |\n\
+            "\n## Targeted tests\n\n{}.\n\n| operation | sites | tested | concurrent steps that it never met |\n\
              |---|---|---|---|\n",
             escaped(&episodes.headline())
         );
@@ -283,7 +283,7 @@ fn tested(summary: &Summary) -> String {
         let _ = writeln!(out, "- Disruption: {}", escaped(&seen.summary()));
     }
     for caveat in &summary.caveats {
-        let _ = writeln!(out, "- Caveat: {}", escaped(caveat));
+        let _ = writeln!(out, "- Warning: {}", escaped(caveat));
     }
     if let Some(faults) = summary.faults.as_ref().filter(|faults| !faults.is_empty()) {
         out += "\n| fault | injected | effective |\n|---|---|---|\n";
@@ -364,11 +364,11 @@ pub fn headline(summary: &Summary) -> String {
 
     let short = summary.vacuous_branches;
     if short > 0 {
-        let _ = write!(text, ", {} that the search left vacuous", runs(short));
+        let _ = write!(text, ", {} in which the search left too few operations", runs(short));
     }
     if summary.ineffective_runs > 0 {
         let missed = runs(summary.ineffective_runs);
-        let _ = write!(text, ", {missed} undecided by the draw of faults");
+        let _ = write!(text, ", {missed} undecided because their random faults had no effect");
     }
 
     let exempt = short + summary.ineffective_runs;
@@ -405,7 +405,7 @@ pub fn frequency(group: &GroupSummary) -> String {
     let runs = if group.count == 1 { "run" } else { "runs" };
     if let Some(experiment) = &group.first.experiment {
         return format!(
-            "only in an experiment, which repeated a run with {} without {}",
+            "only in a rerun of a run with {} without {}",
             experiment.signature.masked(),
             experiment.without
         );

@@ -70,7 +70,7 @@ pub fn row(cause: &CauseSummary, summary: &Summary, folder: &Path) -> Row {
     let evidence = match cause.recurrence {
         Some(it) => format!(": {it}"),
         None if cause.status == Some(Status::Gone) => ", so remove its entry".to_owned(),
-        None if cause.is_of_experiment => ", in an experiment".to_owned(),
+        None if cause.is_of_experiment => ", in a rerun".to_owned(),
         None if cause.count == 0 && !cause.damage.is_empty() => ", in a retry".to_owned(),
         None => String::new(),
     };
@@ -86,7 +86,7 @@ pub fn row(cause: &CauseSummary, summary: &Summary, folder: &Path) -> Row {
     Row {
         cause: format!("{}{known}", cause.signature.masked()),
         damage: seen::masked(&(cause.damage.clone() + &later)),
-        runs: runs + if cause.is_damped { ", damped" } else { "" },
+        runs: runs + if cause.is_damped { ", suppressed" } else { "" },
         status: format!("{}{evidence}", cause.status.map_or("no earlier soak", Into::into)),
         recent: vec![recent(cause, summary.runs)],
         bug_report: group.and_then(|it| it.issue_page(folder)).map(relative),
@@ -119,7 +119,7 @@ pub fn markdown(rows: &[Row]) -> String {
             Vec::from_iter(links).join(", ")
         )
     };
-    let head = "\n| cause | damage | runs | since earlier soaks | last soaks | reports |\n|---|---|---|---|---|---|\n";
+    let head = "\n| cause | symptom | runs | since earlier soaks | failure rate | reports |\n|---|---|---|---|---|---|\n";
     rows.first().map(|_| head.to_owned()).into_iter().chain(rows.iter().map(line)).collect()
 }
 
