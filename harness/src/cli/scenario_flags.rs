@@ -192,7 +192,7 @@ pub struct ScenarioFlags {
     #[arg(long, value_name = "N", help_heading = "Faults", hide_short_help = true)]
     byzantine: Option<ByzantineNodes>,
     /// Comma-separated heuristics to switch on (`NAME`, `all`) or off (`no-NAME`); see
-    /// docs/reference/search.md#heuristics.
+    /// docs/internals/search.md#heuristics.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = "Faults")]
     #[arg(hide_short_help = true)]
     heuristics: Option<Vec<String>>,

@@ -80,7 +80,7 @@ impl Search {
         }
     }
 
-    /// The default for this kind of system; see docs/reference/search.md#choice-of-defaults.
+    /// The default for this kind of system; see docs/internals/search.md#choice-of-defaults.
     pub fn default_for(prepared: &Prepared) -> Search {
         match Search::with_corpus_for(prepared) {
             Search::Episodes if prepared.draws(|it| sequences::FAULTS.contains(&it)) => {
@@ -149,7 +149,7 @@ impl From<Origin> for Proposal {
 }
 
 /// The heuristics that are disabled because they were not worth their CPU time; see
-/// docs/reference/search.md#choice-of-defaults.
+/// docs/internals/search.md#choice-of-defaults.
 pub fn switched_off() -> Vec<String> {
     ["consequences", "lulls"].map(str::to_owned).into()
 }

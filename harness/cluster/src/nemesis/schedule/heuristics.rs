@@ -6,7 +6,7 @@ use results::spelling;
 
 macro_rules! heuristics {
     ($($variant:ident $name:literal $is_default:literal,)*) => {
-        /// A heuristic. docs/reference/search.md#heuristics describes each one.
+        /// A heuristic. docs/internals/search.md#heuristics describes each one.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Heuristic { $($variant,)* }
 
@@ -108,7 +108,7 @@ impl Heuristics {
             let named = TABLE.iter().filter(|it| it.1 == name || name == "all" && is_in_all(it.0));
             let bits: u64 = named.map(|it| 1 << it.0 as u32).sum();
             if bits == 0 && !REMOVED.contains(&name) {
-                let hint = spelling::hint(name, names(), "docs/reference/search.md#heuristics");
+                let hint = spelling::hint(name, names(), "docs/internals/search.md#heuristics");
                 return Err(format!("no heuristic called `{name}`: {hint}"));
             }
             set.0 = if name == change { set.0 | bits } else { set.0 & !bits };
