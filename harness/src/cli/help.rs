@@ -247,7 +247,7 @@ pub fn replay() -> String {
         &[
             ("whitewater replay results/runs/latest", "replay the latest run"),
             ("whitewater replay results/runs/latest --repeat 50", "measure the reproduction rate"),
-            ("whitewater replay results/runs/latest --variants 40", "test a fix on variations"),
+            ("whitewater replay results/runs/latest --variants 40", "test a fix with other seeds"),
         ],
         &[
             ("0", "replayed without a violation"),

@@ -114,7 +114,7 @@ enum Test {
 enum Investigate {
     /// Minimise a failing run or scenario and print its timeline.
     Shrink(shrink::Arguments),
-    /// Repeat a recorded run, or test variations of it.
+    /// Repeat a recorded run, or test it with new seeds.
     Replay(Box<replay::Arguments>),
     /// Search for a run with the same anomaly as a history file.
     Reproduce(Box<reproduce::Arguments>),

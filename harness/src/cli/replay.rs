@@ -40,7 +40,7 @@ pub struct Arguments {
     /// Number of replays [default: 10 in real time, 1 in lockstep].
     #[arg(long = "repeat", alias = "times", value_parser = clap::value_parser!(u32).range(1..))]
     times: Option<u32>,
-    /// Run N variations around the failure, and report the failure rate.
+    /// Rerun the failure N times with other seeds, and report the failure rate.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..), conflicts_with = "times")]
     variants: Option<u32>,
     /// With --variants: judge only the run's first failure, or this one, and merely list others.

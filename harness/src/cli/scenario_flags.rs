@@ -89,8 +89,8 @@ pub struct ScenarioFlags {
     /// `lockstep` is deterministic; `tcp` and `stdio` run in real time [default: the system file's
     /// default or only mode, else tcp].
     ///
-    /// Lockstep uses virtual time: unmodified binaries run under ptrace, and other nodes use the
-    /// lockstep protocol. In `stdio`, nodes talk over standard input and output.
+    /// Lockstep, or `deterministic`, is deterministic simulation in virtual time: unmodified binaries
+    /// run under ptrace, and other nodes use the lockstep protocol. In `stdio`, nodes talk over standard input and output.
     #[arg(long, help_heading = "System")]
     mode: Option<Mode>,
     /// Seeded bugs to enable (see `list bugs`).

@@ -235,7 +235,7 @@ fn print(
     let checks = Vec::from_iter(checks.iter().map(Signature::to_string));
     let what = if checks.is_empty() { "a check".to_owned() } else { checks.join(" or ") };
     let (Rate { failed, runs }, interval) = (results.all, results.all.interval_text());
-    let text = format!("{failed} of {runs} variations violate {what} ({interval})");
+    let text = format!("{failed} of {runs} reruns violate {what} ({interval})");
     page.item(0, label, TEXT_AT, &text);
     for (kind, Rate { failed, runs }) in &results.by_kind {
         let kind = match kind {
@@ -256,11 +256,11 @@ fn print(
     }
 
     for (failure, count) in &results.other_failures {
-        let count = plural((*count).into(), "variation");
+        let count = plural((*count).into(), "rerun");
         page.item(0, (RED, "other"), TEXT_AT, &format!("{count} had {failure}"));
     }
     if let Some(why) = &results.undecided_because {
-        let count = plural(results.undecided.into(), "variation");
+        let count = plural(results.undecided.into(), "rerun");
         page.item(0, (YELLOW, "undecided"), TEXT_AT, &format!("{count}, for example {why}"));
     }
     for (checks, path) in &results.examples {

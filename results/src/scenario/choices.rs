@@ -27,7 +27,7 @@ impl FromStr for Mode {
         match text {
             "tcp" => Ok(Mode::Tcp),
             "stdio" => Ok(Mode::Stdio),
-            "lockstep" => Ok(Mode::Lockstep),
+            "lockstep" | "deterministic" => Ok(Mode::Lockstep),
             _ => Err(Error::setting(text, "a mode: tcp, stdio or lockstep")),
         }
     }

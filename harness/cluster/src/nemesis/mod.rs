@@ -122,7 +122,7 @@ impl Need {
             Need::Sockets => "mode tcp, or an unmodified binary in lockstep",
             Need::OwnedClocks => "mode lockstep, or an explicit request (`--faults clock`)",
             Need::OwnedDisks => "mode lockstep",
-            Need::DiskErrors | Need::Sites => "traced lockstep",
+            Need::DiskErrors | Need::Sites => "lockstep under ptrace",
             Need::Halt => "mode lockstep and nodes that offer `halt`",
             Need::Transfer => "nodes or a client program with the feature `transfer`",
             Need::Membership => "nodes or a client program with the feature `membership`",

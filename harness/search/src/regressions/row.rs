@@ -140,7 +140,7 @@ impl Row {
             text += &format!("; a known failure in {}: {failure}", plural((*count).into(), "run"));
         }
         if let Some(Rate { failed, runs }) = self.variants {
-            text += &format!("; {failed} of {runs} variations fail");
+            text += &format!("; {failed} of {runs} reruns fail");
         }
 
         match &self.without_bug {

@@ -166,8 +166,7 @@ impl Series<'_> {
         let code = results.exit_code(count);
         if !matches!(code, exit_code::VALID | exit_code::VIOLATION) {
             let why = results.undecided_because.as_deref().unwrap_or_default();
-            let reason =
-                format!("{} of {count} variations are undecided: {why}", results.undecided);
+            let reason = format!("{} of {count} reruns are undecided: {why}", results.undecided);
             row.problem.get_or_insert(Problem { code, reason });
         }
         row.variants = Some(results.all);

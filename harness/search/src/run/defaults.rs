@@ -54,7 +54,7 @@ const LAYERS: [Layer; 12] = [
         },
     },
     Layer {
-        name: "traced stdio",
+        name: "stdio under ptrace",
         is_firm: true,
         values: |sources, set| {
             let backend = sources.system?.backend(set.mode?);
@@ -75,7 +75,7 @@ const LAYERS: [Layer; 12] = [
         values: |_, set| workloads::rate(set.workload.as_deref()?).map(with_rate),
     },
     Layer {
-        name: "the workload in traced lockstep",
+        name: "the workload in lockstep under ptrace",
         is_firm: false,
         values: |sources, set| {
             let rate = workloads::traced_rate(set.workload.as_deref()?);
@@ -83,7 +83,7 @@ const LAYERS: [Layer; 12] = [
         },
     },
     Layer {
-        name: "traced lockstep",
+        name: "lockstep under ptrace",
         is_firm: false,
         values: |sources, set| sources.is_traced(set).then(traced_lockstep),
     },
@@ -399,8 +399,8 @@ mod tests {
         };
         assert!(explained("").concat().contains("rate = 40"));
         for (key, keys, expected) in [
-            ("rate", "", Some("the workload in traced lockstep")),
-            ("rate", "workload = 'register'", Some("traced lockstep")),
+            ("rate", "", Some("the workload in lockstep under ptrace")),
+            ("rate", "workload = 'register'", Some("lockstep under ptrace")),
             ("rate", "workload = 'commands'", Some("test commands")),
             ("rate", "rate = 40", None),
             ("workload", "", Some("the system file")),

@@ -17,7 +17,7 @@ fn the_page_lists_new_known_and_undecided_runs() {
          soaks/x/failures/linearizable/shrunk.toml`",
         "| liveness | 1 | 2999-01-31 | bug &lt;7> | by symptom alone |\n| log-matching | none: does it still occur?",
         "| vacuity | 1 | 113 |",
-        "- Caveat: n1 wrote /srv/db",
+        "- Warning: n1 wrote /srv/db",
         "| cell=1 | 50 | 3 | 1 |",
     ] {
         assert!(text.contains(expected), "no {expected:?} in {text}");
