@@ -3,7 +3,7 @@
 //! Each failure is labelled by the evidence that the change caused it: `introduced` (shown by a
 //! statistical test), `lead` (probable), `doubt` (little evidence), `in base` (the older build has
 //! it too) or `uncompared` (that build had no fair chance to show it). The rules are in
-//! docs/reference/commands.md#comparing-builds.
+//! docs/internals/triage.md#comparing-builds.
 
 use std::path::Path;
 

@@ -56,7 +56,7 @@ pub fn has_only_rounds(prepared: &Prepared, index: u64) -> bool {
 /// For each frequent failure, the template that most often was in its last burst. A wrong choice
 /// corrects itself, because the failure then recurs with the others.
 pub fn damped(tally: &Tally, api: &Api, cell: usize, seed: u64) -> Omitted {
-    let (mut draw, mut all) = (Stream::new(seed, "suppressed templates").at(0), Omitted::new());
+    let (mut draw, mut all) = (Stream::new(seed, "damped templates").at(0), Omitted::new());
     let mut left = Vec::from_iter(&api.commands);
 
     for (key, group) in &tally.groups {
