@@ -88,7 +88,7 @@ fn each_breach_of_the_step_protocol_is_named_and_ends_the_run() {
         ("babbles:30", "output after the idle of step 30"),
         ("past:30", "which is not later"),
         ("wrong-step:30", "was answered with the idle of step 31"),
-        ("garbles:30", "a line that is which carries the protocol"),
+        ("garbles:30", "to stdout, which carries the protocol"),
         ("forges:30", "sent a message as n9"),
         ("strays:30", "sent a message to n77"),
         ("unasked:30", "a request that it did not have"),

@@ -25,6 +25,8 @@ const LINES_MOVED_MAX: u32 = 30;
 
 /// How the reason of a suggested entry begins.
 pub const BLANK_REASON: &str = "TODO: link to the issue";
+/// The same, in files that earlier versions wrote.
+const RELEASED_BLANK_REASON: &str = "where it is being fixed";
 pub const GUESSED_REASON: &str = "may be: ";
 
 /// The known failures of a soak or a regression test.
@@ -472,7 +474,10 @@ impl Known {
     /// Whether the entries of a failure describe several bugs, because they give different reasons.
     pub fn has_several_bugs(&self, failure: &Failure) -> bool {
         let reasons = failure.entries.iter().map(|it| &self.failure[*it].reason);
-        let given = reasons.filter(|it| *it != BLANK_REASON && !it.starts_with(GUESSED_REASON));
+        let given = reasons.filter(|it| {
+            ![BLANK_REASON, RELEASED_BLANK_REASON].contains(&it.as_str())
+                && !it.starts_with(GUESSED_REASON)
+        });
         BTreeSet::from_iter(given).len() > 1
     }
 

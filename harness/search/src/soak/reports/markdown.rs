@@ -245,7 +245,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
 }
 
 pub const ACCEPT_ADVICE: &str =
-    "To accept these failures until they are fixed, pass this copy with --known:";
+    "To accept these failures until they are fixed, copy this file and pass it with --known:";
 
 /// The command that accepts a soak's failures.
 pub fn accept_command(summary: &Summary, folder: &Path) -> Option<String> {
@@ -368,7 +368,8 @@ pub fn headline(summary: &Summary) -> String {
     }
     if summary.ineffective_runs > 0 {
         let missed = runs(summary.ineffective_runs);
-        let _ = write!(text, ", {missed} undecided because their random faults had no effect");
+        let _ =
+            write!(text, ", {missed} inconclusive because no random fault disturbed the cluster");
     }
 
     let exempt = short + summary.ineffective_runs;
@@ -526,7 +527,12 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
         let _ = writeln!(out, "- {kind}, {}: {}", clue.counts(), code(&clue.text));
     }
 
-    let _ = writeln!(out, "- first seen with seed {} ({})", first.seed_text, escaped(&first.cell));
+    let _ = writeln!(
+        out,
+        "- first seen with seed {} (settings: {})",
+        first.seed_text,
+        escaped(&first.cell)
+    );
     if group.signature.is_some() {
         let _ = writeln!(out, "- its runs violate {}", escaped(&group.checks.join(", ")));
     }
@@ -557,7 +563,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     }
 
     if let Some(command) = summary.command(first, folder).filter(|_| summary.is_searched) {
-        let _ = writeln!(out, "- repeat it: {}", code(&command));
+        let _ = writeln!(out, "- run its seed on your current build: {}", code(&command));
     }
     if let Some(command) = repeat::run_command(summary, group, folder).filter(|_| group.count > 1) {
         let seeds = Vec::from_iter(group.seeds.iter().map(u64::to_string)).join(", ");
