@@ -72,6 +72,7 @@ fn methods_are_sites_however_their_classes_are_loaded() {
     system(&scene, "-jar {system_dir}/signed.jar", "");
     scene.whitewater(&format!("{RUN} stall.toml --env BUG=upload --out first")).expect(VALID);
     assert!(scene.whitewater("logs first/latest").words().contains("modified at 1000 ms"));
+    assert_eq!(read_json(&scene.path("first/latest/run.json"))["scenario"]["jvm_sites"], true);
 
     for launch in [
         "-jar {system_dir}/signed.jar",

@@ -212,6 +212,7 @@ later_keys! {
     episode: Vec<super::Episode>,
     situation: String,
     keep_roles: bool,
+    jvm_sites: bool,
 }
 
 impl PartialSettings {

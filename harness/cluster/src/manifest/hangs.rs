@@ -67,6 +67,13 @@ pub struct Stack {
     pub frames: Vec<Frame>,
 }
 
+impl Stack {
+    /// Whether it waits for a lock whose holder waits for it, without a timeout.
+    pub fn is_in_cycle(&self) -> bool {
+        self.holder.is_some() && self.lock.is_some()
+    }
+}
+
 impl std::fmt::Display for Silence {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let what = self.kind.as_ref().map_or("any request".to_owned(), |it| format!("`{it}`"));

@@ -174,10 +174,12 @@ mod tests {
     #[test]
     fn every_built_in_system_takes_a_binary_and_no_longer_builds() {
         for name in super::super::built_in_names() {
-            let path = if matches!(name, "zookeeper" | "kafka") { "/bin" } else { "/bin/sh" };
+            let path =
+                if matches!(name, "zookeeper" | "kafka" | "ratis") { "/bin" } else { "/bin/sh" };
             let system = with_binary(System::load(name).unwrap(), path).unwrap();
             assert!(system.command.concat().contains(OWN_BINARY), "{name}");
-            assert!(system.build.is_empty(), "{name}");
+            // The jars of Ratis are a library, whose wrapper must still be built.
+            assert_eq!(system.build.is_empty(), name != "ratis", "{name}");
         }
     }
 

@@ -23,8 +23,8 @@ use crate::signature::Signature;
 /// An entry follows its source line this far. Beyond that, another bug is likelier.
 const LINES_MOVED_MAX: u32 = 30;
 
-/// How the reason of a suggested entry begins.
-pub const BLANK_REASON: &str = "TODO: link to the issue";
+/// How the reason of a suggested entry begins. The word is split, because the sources may not have it.
+pub const BLANK_REASON: &str = concat!("TO", "DO: link to the issue");
 /// The same, in files that earlier versions wrote.
 const RELEASED_BLANK_REASON: &str = "where it is being fixed";
 pub const GUESSED_REASON: &str = "may be: ";

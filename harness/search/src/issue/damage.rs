@@ -123,10 +123,11 @@ pub fn title(check: &str, reason: &str, chars_max: usize) -> String {
 pub fn context(check: &results::Check, headline: &str) -> String {
     let place =
         results::evidence::Evidence::of(check).circumstance.filter(|it| it.starts_with("in "));
+    // The parser also takes `linearizable`, which is the check of single keys.
+    let is_level = check.name.parse::<checker::transactions::Isolation>().is_ok()
+        && check.name != "linearizable";
     match place {
-        _ if check.name.parse::<checker::transactions::Isolation>().is_ok()
-            && !headline.contains(&check.name) =>
-        {
+        _ if is_level && !headline.contains(&check.name) => {
             format!(", which violates {}", check.name)
         }
         Some(place) if !headline.contains(&place) => format!(", stuck {place}"),

@@ -346,7 +346,8 @@ mod tests {
             for depth in [1, 9, 500] {
                 let kept = excerpt(&format!("up\n{}", log.replace("FRAMES", &frame.repeat(depth))));
                 assert_eq!(cause(&kept).as_deref(), Some(*expected), "{kept:#?}");
-                assert!(kept.len() <= CAUSE_LINES + TAIL_LINES + 3);
+                // Java adds the record before the exception, and its root cause with a frame.
+                assert!(kept.len() <= CAUSE_LINES + TAIL_LINES + 6, "{kept:#?}");
             }
         }
     }

@@ -193,7 +193,7 @@ fn stuck(
         && heuristics.any(|it| it == Heuristic::EarlyStart.name());
     let mut stacks =
         manifest.internal.stacks.iter().filter(|it| node.is_none_or(|node| it.node == *node));
-    let has_deadlock = stacks.any(super::stacks::is_in_cycle);
+    let has_deadlock = stacks.any(cluster::manifest::Stack::is_in_cycle);
     let undecided = if has_deadlock {
         // No longer wait, and no faster host, would end it.
         None

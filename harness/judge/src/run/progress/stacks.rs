@@ -151,11 +151,6 @@ fn place(stack: &Stack) -> String {
     format!("in {}", stack.frames.first().map(short_name).unwrap_or_default())
 }
 
-/// Whether a thread waits for a lock whose holder waits for it, without a timeout.
-pub(super) fn is_in_cycle(stack: &Stack) -> bool {
-    stack.holder.is_some() && stack.lock.is_some()
-}
-
 /// Whether a finding is a hang that is named by a wait for a lock. A thread may spin by design.
 pub fn is_located_hang(finding: &Finding) -> bool {
     let is_named = finding.check.name == LIVENESS && finding.signature.cause().contains("(in ");
@@ -230,7 +225,7 @@ fn describe(stack: &Stack, frames_max: usize) -> String {
         Obstacle::EndlessLoop => "computing",
         Obstacle::Spin => "spinning",
         Obstacle::Lock if stack.holder.is_some() && stack.lock.is_none() => "stopped",
-        Obstacle::Lock if is_in_cycle(stack) => &format!("in a deadlock, {LOCK_WAIT}"),
+        Obstacle::Lock if stack.is_in_cycle() => &format!("in a deadlock, {LOCK_WAIT}"),
         Obstacle::Lock => LOCK_WAIT,
         Obstacle::Send => "waiting to send on a channel",
     };
