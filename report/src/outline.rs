@@ -297,7 +297,14 @@ fn of_fault(fault: &Fault, activity: &Activity, clock: &RunTimes) -> Event {
     if let Some((node, span)) = fault.targets.iter().filter_map(lead).max_by_key(|it| it.1.from) {
         text += &format!(". {node} is the leader of {}", span.what);
     }
-    Event { fault: Some(fault.id), ..Event::new(from, fault.targets.clone(), &text) }
+
+    // A kill may wait for its trigger, such as an fsync, and the node serves until then.
+    let exits = targets.iter().filter_map(|it| clock.exit_in(it, &(from..=to)));
+    let death = exits.min().filter(|_| Group::of_fault(&fault.name) == Some(Group::Kill));
+    Event {
+        fault: Some(fault.id),
+        ..Event::new(death.unwrap_or(from), fault.targets.clone(), &text)
+    }
 }
 
 /// The last elections from `begin` to `end`.
@@ -311,4 +318,33 @@ fn elections(activity: &Activity, begin: u64, end: u64) -> Vec<Event> {
         Event::new(span.from * 1_000, vec![node.name.clone()], &text)
     };
     all[all.len().saturating_sub(ELECTIONS_MAX)..].iter().map(event).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_kill_that_waited_for_its_trigger_is_dated_by_the_exit() {
+        let dir = tempfile::tempdir().unwrap();
+        let marks = "[0,\"n1\",{\"start\":0}]\n[7000,\"n1\",{\"exit\":0}]\n";
+        std::fs::write(dir.path().join("run.json"), "{}").unwrap();
+        std::fs::write(dir.path().join("marks.jsonl"), marks).unwrap();
+        let clock = RunTimes::read(&RunDir::open(dir.path()).unwrap());
+
+        for (name, time) in [("kill-one", 7_000), ("pause-one", 5_000)] {
+            let fault = Fault {
+                id: 0,
+                name: name.into(),
+                targets: vec!["n1".into()],
+                description: String::new(),
+                from: 5,
+                to: 9,
+                effective: true,
+                has_lost_writes: false,
+                evidence: Vec::new(),
+            };
+            assert_eq!(of_fault(&fault, &Activity::default(), &clock).time, time);
+        }
+    }
 }

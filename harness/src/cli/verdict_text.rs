@@ -408,10 +408,14 @@ fn finding(page: &mut Page, check: &Check, verbose: bool) {
     let is_stale_read = Evidence::of(check).anomaly.as_deref() == Some("stale-read")
         && check.name == "linearizable";
     let hides_proof = is_stale_read && !verbose && check.headline().is_some();
-    page.paragraph(
-        0,
-        &if hides_proof { "--verbose shows the proof.".into() } else { check.detail() },
-    );
+    let detail = check.detail();
+    match detail.split_once("; no value was written twice").filter(|_| hides_proof) {
+        Some((_, advice)) => page.paragraph(
+            0,
+            &format!("Nothing wrote the old value again (--verbose shows the proof){advice}"),
+        ),
+        None => page.paragraph(0, &detail),
+    }
     page.gap();
     if check.outside_model {
         page.paragraph(

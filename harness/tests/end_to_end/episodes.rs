@@ -93,7 +93,7 @@ fn episodes_that_test_nothing_do_not_pass_unnoticed() {
     }
     let done = scene.file("s.toml", reached);
     let done = scene.whitewater(&format!("run {done} --mode lockstep --out out")).expect(USAGE);
-    assert!(done.errors().concat().contains("traced"), "{done}");
+    assert!(done.errors().concat().contains("unmodified server"), "{done}");
 }
 
 #[test]

@@ -147,7 +147,7 @@ fn a_trusted_pack_supplies_the_earlier_rate() {
 
     build(&scene, "-DFIXED");
     let done = scene.whitewater("replay bug.pack --variants 8 --binary ./shards --trust-embedded");
-    assert!(done.expect(VALID).words().contains("it failed 8 of 8 before"));
+    assert!(done.expect(VALID).words().contains("it failed 8 of 8 runs before"));
 }
 
 #[test]

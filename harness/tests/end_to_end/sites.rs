@@ -413,7 +413,7 @@ fn a_site_trigger_is_refused_without_the_tracer() {
         for mode in ["tcp", "lockstep"] {
             let done = scene.whitewater(&format!("run {file} --mode {mode} --out out"));
             let errors = done.expect(USAGE).errors().join("\n");
-            assert!(errors.contains("site") && errors.contains("traced"), "{mode}: {errors}");
+            assert!(errors.contains("site") && errors.contains("ptrace"), "{mode}: {errors}");
         }
     }
 }

@@ -93,7 +93,7 @@ fn a_traced_run_prints_its_cpu_time_and_has_the_defaults_in_the_help() {
     let run = scene.only_run("out");
     let nodes_ms = read_json(&run.join("run.json"))["traced_cpu_ms"].as_f64().unwrap();
     assert!(printed_cpu_time(&done) * 1e3 > nodes_ms, "{nodes_ms} ms: {done}");
-    assert_defaults_in_help(&scene, &run, "traced", &PACE_KEYS);
+    assert_defaults_in_help(&scene, &run, "ptrace", &PACE_KEYS);
 }
 
 #[test]
