@@ -410,10 +410,13 @@ fn finding(page: &mut Page, check: &Check, verbose: bool) {
     let hides_proof = is_stale_read && !verbose && check.headline().is_some();
     let detail = check.detail();
     match detail.split_once("; no value was written twice").filter(|_| hides_proof) {
-        Some((_, advice)) => page.paragraph(
-            0,
-            &format!("Nothing wrote the old value again (--verbose shows the proof){advice}"),
-        ),
+        Some((_, advice)) => {
+            let end = if advice.is_empty() { "." } else { advice };
+            page.paragraph(
+                0,
+                &format!("Nothing wrote the old value again (--verbose shows the proof){end}"),
+            );
+        }
         None => page.paragraph(0, &detail),
     }
     page.gap();

@@ -1,6 +1,6 @@
 //! Leads a JVM from the product's jars and class files to their [rewritten copies](crate::jvm).
 //!
-//! The path of each `open`, `stat` and `access` is replaced. That works wherever the class path comes from: a
+//! The path of each `open` and `stat` is replaced. That works wherever the class path comes from: a
 //! wrapper script, a manifest, a class loader of the product, an image or a pack.
 
 use std::fs::File;
@@ -33,9 +33,8 @@ pub(super) fn substitute(
     r: &Registers,
 ) -> Result<Option<(usize, u64)>, TraceError> {
     let (dir, index) = match r.number() {
-        libc::SYS_open | libc::SYS_stat | libc::SYS_lstat | libc::SYS_access => (AT_FDCWD, 0),
+        libc::SYS_open | libc::SYS_stat | libc::SYS_lstat => (AT_FDCWD, 0),
         libc::SYS_openat | libc::SYS_newfstatat | libc::SYS_statx => (r.arg(0), 1),
-        libc::SYS_faccessat | libc::SYS_faccessat2 => (r.arg(0), 1),
         _ => return Ok(None),
     };
     let process = kernel.process(at);
