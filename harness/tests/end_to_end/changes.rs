@@ -226,7 +226,7 @@ fn neither_an_entry_nor_a_borrowed_library_nor_a_dead_base_clears_a_change() {
         "--commands ./ask --runs 1 --shrink 0s --allow-doubts --known known.toml --start-limit 3s";
     soak(&scene, &format!("{test} --system new/system.toml --base old/shards"), VIOLATION);
     for (builds, why) in [
-        ("new/system.toml --base bare/shards", "it loads the candidate's"),
+        ("new/system.toml --base bare/shards", "it loads the new build's"),
         ("old/system.toml --base /bin/false", "the base shows nothing"),
     ] {
         let summary = soak(&scene, &format!("{test} --system {builds}"), UNKNOWN);

@@ -368,8 +368,10 @@ pub fn headline(summary: &Summary) -> String {
     }
     if summary.ineffective_runs > 0 {
         let missed = runs(summary.ineffective_runs);
-        let _ =
-            write!(text, ", {missed} inconclusive because no random fault disturbed the cluster");
+        let _ = write!(
+            text,
+            ", {missed} inconclusive because their random faults were too weak or too strong"
+        );
     }
 
     let exempt = short + summary.ineffective_runs;
