@@ -39,7 +39,8 @@ pub(super) fn substitute(
     };
     let process = kernel.process(at);
     let is_tested = process.name == EXECUTABLE && process.host < kernel.breakpoints.hosts;
-    let writes = open_arguments(r).is_some_and(|it| it.2 & (libc::O_ACCMODE | libc::O_CREAT) != 0);
+    let writes = open_arguments(r)
+        .is_some_and(|(_, _, flags)| flags & (libc::O_ACCMODE | libc::O_CREAT) != 0);
     if kernel.view.classes.is_none() || !is_tested || writes {
         return Ok(None);
     }

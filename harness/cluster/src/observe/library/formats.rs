@@ -176,7 +176,7 @@ fn bare(term: Option<u64>, says: Says) -> Line {
     Line { own: None, group: None, logger: None, term, peers: Vec::new(), says }
 }
 
-/// The answer of a replica whose line shows only for whom it has voted.
+/// The answer of a replica whose line shows only its `votedFor`.
 fn votes_for(candidate: NodeId) -> Says {
     Says::Answers { held: candidate.clone(), grant: Some(Grant { candidate, ends: None }) }
 }
