@@ -144,7 +144,7 @@ fn causes(soak: &str, summary: &Json) -> Markup {
         @if !rows.is_empty() {
             table #causes {
                 caption { "Causes in the latest soak " (Shown(soak)) }
-                tr { @for name in ["cause", "symptom", "runs", "since earlier soaks", "failure rate", "reports"] { th { (name) } } }
+                tr { @for name in ["failure", "symptom", "runs", "since earlier soaks", "failure rate", "reports"] { th { (name) } } }
                 @for row in &rows {
                     tr {
                         @for key in ["cause", "damage", "runs", "status"] { td { (Shown(text(&row[key]))) } }

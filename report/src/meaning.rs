@@ -218,10 +218,10 @@ const MEANINGS: &[Meaning] = &[
     },
     Meaning {
         name: "log-alarms",
-        question: "whether a node logged an alarm",
+        question: "whether a node logged a forbidden line",
         expected: "no log line reports a data race or a JVM's uncaught error, or matches the system \
                    file's `alarms`",
-        violated: "Log alarm: a node logged a data race, an uncaught error of a JVM, or a line that \
+        violated: "Forbidden log line: a node logged a data race, an uncaught error of a JVM, or a line that \
                    matches the system file's `alarms`, such as a panic.",
         remedy: Remedy::WholeRun,
     },

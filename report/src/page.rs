@@ -501,7 +501,7 @@ impl Page<'_> {
             p .hint { "The latest before the violation, which may be unrelated; shrinking finds those that matter." }
             ul { @for stall in stalls.iter().filter_map(Json::as_str) { li { (Shown(stall)) } } }
         };
-        folded("Faults at sites", &content)
+        folded("Faults at code locations", &content)
     }
 
     /// Shows the first finding. Later findings are collapsed, because they may be consequences of

@@ -444,7 +444,7 @@ fn lost_entry(lost: &Lost, cluster: &Cluster) -> Violation {
     let (&Lost { place, term, .. }, idx, names) = (lost, lost.entry.idx, &cluster.names);
     let (how, what) = match lost.is_truncated {
         true => ("removes it within that term".to_owned(), "removes"),
-        false => (format!("incarnation {} starts without it", place.incarnation), "begins without"),
+        false => (format!("it is missing after restart {}", place.incarnation), "begins without"),
     };
 
     let why = format!(

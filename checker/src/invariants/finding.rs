@@ -51,7 +51,7 @@ invariants! {
     /// A leader commits only entries of its own term that a quorum holds.
     CommitSafety = "commit-safety": "a leader counts an entry as committed only if it is of its own term and a quorum holds it";
     /// Term, vote, commit index and applied index never regress.
-    Monotonicity = "monotonicity": "term, commit index and applied index never decrease within an incarnation, and the durable term and vote survive restarts";
+    Monotonicity = "monotonicity": "term, commit index and applied index never decrease between restarts, and the durable term and vote survive restarts";
     /// State is persisted before a message depends on it.
     DurableBeforeSent = "durable-before-sent": "votes and entries are persisted before they are granted or acknowledged, and persisted committed entries survive restarts";
     /// A request takes effect once.
@@ -152,11 +152,23 @@ impl Witness {
 impl fmt::Display for Witness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Witness { node, incarnation, seq, term, what } = self;
-        write!(f, "{node} (incarnation {incarnation}, event {seq}")?;
+        match incarnation {
+            0 => write!(f, "{node} (event {seq}")?,
+            _ => write!(f, "{node} (after restart {incarnation}, event {seq}")?,
+        }
         match term {
             Some(term) => write!(f, ", term {term}): {what}"),
             None => write!(f, "): {what}"),
         }
+    }
+}
+
+/// Formats a node as `n1`, or as `n1 (after restart 2)` once it has restarted.
+#[doc(hidden)]
+pub fn with_restart(node: &NodeId, incarnation: u32) -> String {
+    match incarnation {
+        0 => node.to_string(),
+        _ => format!("{node} (after restart {incarnation})"),
     }
 }
 

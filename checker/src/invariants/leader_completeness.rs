@@ -361,7 +361,7 @@ impl LeaderCompleteness {
                     && lost.term <= term
             });
             let lost = lost.map_or(String::new(), |lost| {
-                format!("; the entry is missing in incarnation {}", lost.place.incarnation)
+                format!("; the entry is missing after restart {}", lost.place.incarnation)
             });
 
             let what = format!(

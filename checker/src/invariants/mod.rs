@@ -86,7 +86,7 @@ mod violation;
 pub use anomaly::Anomaly;
 pub use coverage::Coverage;
 pub(crate) use finding::list;
-pub use finding::{Finding, Focus, Invariant, Outcome, Witness};
+pub use finding::{Finding, Focus, Invariant, Outcome, Witness, with_restart};
 pub use gaps::TracingFault;
 pub use judgement::{Extent, Judgement};
 pub use log_samples::{LogSamples, SampledResult};

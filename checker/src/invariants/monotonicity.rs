@@ -242,7 +242,7 @@ impl Monotonicity {
             let lost_vote = hard.term == term && durable_vote.is_some() && start.vote != hard.vote;
             let why = if term < hard.term {
                 format!(
-                    "{name} begins incarnation {} in term {term}, though term {} was durable",
+                    "{name} is in term {term} after restart {}, though term {} was durable",
                     place.incarnation, hard.term
                 )
             } else if lost_vote {
@@ -250,10 +250,10 @@ impl Monotonicity {
                     vote.as_ref().map_or("nobody".to_string(), NodeId::to_string)
                 };
                 format!(
-                    "{name} begins incarnation {} with its vote of term {term} for {}, though its \
+                    "{name} has its vote of term {term} for {} after restart {}, though its \
                      vote for {} was durable",
-                    place.incarnation,
                     vote(&start.vote),
+                    place.incarnation,
                     vote(&hard.vote)
                 )
             } else {

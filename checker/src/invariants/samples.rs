@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use protocol::NodeId;
 
 use super::anomaly;
+use super::finding::with_restart;
 use super::finding::{Focus, Invariant, Witness, list};
 use super::violation::Violation;
 
@@ -102,8 +103,9 @@ impl Samples {
             mark.below += 1;
             if mark.below == 2 && self.regressions.iter().all(|it| it.anomaly != anomaly) {
                 let why = format!(
-                    "{} (incarnation {}) says that its {what} is {value}, after it had said {}",
-                    sample.node, sample.incarnation, mark.highest
+                    "{} says that its {what} is {value}, after it had said {}",
+                    with_restart(&sample.node, sample.incarnation),
+                    mark.highest
                 );
                 let what = format!("says that its {what} is {value}");
                 let events = vec![witness(sample, number, what)];

@@ -29,6 +29,7 @@ use super::anomaly::{self, Anomaly};
 use super::cluster::Cluster;
 use super::coverage::Clause;
 use super::entry_table::EntryRef;
+use super::finding::with_restart;
 use super::finding::{Focus, Invariant, Witness, hash_clause};
 use super::gaps::{Gaps, describe_place};
 use super::judgement::Judgement;
@@ -111,7 +112,7 @@ impl Rule for SnapshotMatching {
                 self.has_started_from_snapshot |= start.snap_idx > 0;
                 if let Some((anomaly, why)) = discontinuity(start) {
                     let why =
-                        format!("{} (incarnation {}): {why}", event.head.node, place.incarnation);
+                        format!("{}: {why}", with_restart(&event.head.node, place.incarnation));
                     let idx = start.snap_idx;
                     self.violations
                         .offer(anomaly, idx, place, || violation(why, idx, place, names));

@@ -26,6 +26,7 @@ use super::anomaly::{self, Anomaly};
 use super::cluster::{AppliedIndex, Cluster, SKIPPED_MAX};
 use super::coverage::Coverage;
 use super::entry_table::{EntryInfo, EntryRef, InternError};
+use super::finding::with_restart;
 use super::finding::{Focus, Witness, list};
 use super::gaps::{Gaps, describe_place};
 use super::judgement::Judgement;
@@ -383,10 +384,8 @@ fn two_entries(idx: u64, conflicts: &[Applied], cluster: &Cluster) -> Violation 
         is_new
     });
     let events: Vec<Witness> = events.into_iter().map(|(_, event)| event).collect();
-    let who: Vec<String> = events
-        .iter()
-        .map(|event| format!("{} (incarnation {})", event.node, event.incarnation))
-        .collect();
+    let who: Vec<String> =
+        events.iter().map(|event| with_restart(&event.node, event.incarnation)).collect();
     let why = format!("index {idx} was {participle} with different entries by {}", list(who));
     Violation::new(why, events, Focus::idx(idx)).of(anomaly::DIFFERENT_ENTRIES)
 }
@@ -407,8 +406,8 @@ fn out_of_order((next, idx, applied): OutOfOrder, names: &Names) -> Violation {
     let (node, last) = (names.name(applied.place.node()), next.last());
     let how = if idx <= last { "applied again or out of order" } else { "applied after a hole" };
     let why = format!(
-        "{node} (incarnation {}) had applied everything up to index {last}; index {idx} is {how}",
-        applied.place.incarnation
+        "{} had applied everything up to index {last}; index {idx} is {how}",
+        with_restart(node, applied.place.incarnation)
     );
     let events = vec![witness("applies", idx, applied, names)];
     Violation::new(why, events, Focus::idx(idx))

@@ -43,14 +43,14 @@ pub struct Arguments {
     /// The failure to explain: a signature, or a check [default: the first finding].
     #[arg(long)]
     check: Option<Signature>,
-    /// Branches per probed time [default: 16; 6 for unmodified binaries].
+    /// Forks of the run per probed time [default: 16; 6 for unmodified binaries].
     #[arg(long = "repeat", alias = "samples", value_name = "TIMES")]
     #[arg(value_parser = clap::value_parser!(u32).range(4..))]
     samples: Option<u32>,
     /// Time budget. When it ends, the result is less precise.
     #[arg(long, default_value = "10m")]
     budget: Span,
-    /// Parallel branches [default: the number of CPUs].
+    /// Parallel forks [default: the number of CPUs].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
     jobs: Option<u32>,
     /// Override the recorded system, for example if its file has moved.
@@ -117,7 +117,7 @@ fn seconds(ns: u64) -> String {
 
 fn print(found: &Explanation, check: &str) {
     let mut page = output::results_page();
-    page.line(format!(" branch at   violate {check}"));
+    page.line(format!("   fork at   violate {check}"));
     for Probe { time, rate } in &found.probes {
         let bar = "#".repeat((rate.share() * BAR).round() as usize);
         let line = format!("{:>10}  {:3} of {:<3} {bar}", seconds(*time), rate.failed, rate.runs);
@@ -138,7 +138,7 @@ fn print(found: &Explanation, check: &str) {
         None if is_common => "The failure is likely from the start: it needs no rare event.".into(),
         None if found.incomplete.is_some() => match trend(&found.probes) {
             Some(Rise { from, to }) => format!(
-                "So far, {} of {} branches up to {} fail, and {} of {} from {} on. {MORE_TIME}",
+                "So far, {} of {} forks up to {} fail, and {} of {} from {} on. {MORE_TIME}",
                 from.rate.failed,
                 from.rate.runs,
                 seconds(from.time),
@@ -146,7 +146,7 @@ fn print(found: &Explanation, check: &str) {
                 to.rate.runs,
                 seconds(to.time)
             ),
-            None => format!("Too few branches have ended. {MORE_TIME}"),
+            None => format!("Too few forks have ended. {MORE_TIME}"),
         },
         None => "No rise of the failure rate is significant. Try a higher --repeat.".into(),
     };

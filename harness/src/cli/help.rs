@@ -60,7 +60,7 @@ fn defaults() -> String {
          file. Most built-in servers set their own cluster size and rate there.\n  \
          \"ptrace\" means an unmodified binary in lockstep. Systems that declare long\n  \
          election timeouts or block intervals get longer faults, and may run longer.\n  \
-         Traced stdio nodes have their own (docs/reference/workloads.md#maelstrom).\n  \
+         Maelstrom's nodes have their own (docs/reference/workloads.md#maelstrom).\n  \
          Each run records its effective settings in run.json.\n\n"
     )
 }
@@ -102,7 +102,7 @@ pub fn maelstrom() -> String {
 pub fn program() -> String {
     help(
         &[
-            ("whitewater run", "a minute of faults on the reference Raft, then the verdict"),
+            ("whitewater run", "a minute of faults on the built-in Raft, then the verdict"),
             ("whitewater run --mode lockstep --seed 1..101", "100 short deterministic runs"),
             ("whitewater init --product my-db", "a starter kit for an unmodified server"),
             (
@@ -127,7 +127,7 @@ pub fn run() -> String {
                 ),
                 (
                     "whitewater run --mode lockstep --bug ack-before-write --seed 1..101",
-                    "find a seeded bug in the reference Raft",
+                    "find a seeded bug in the built-in Raft",
                 ),
                 (
                     "whitewater run --system etcd --nodes 3 --mode lockstep --seed 7 --repeat 2",
@@ -173,11 +173,11 @@ pub fn score() -> String {
             &[
                 (
                     "whitewater score --repeat 1",
-                    "the seeded bugs of the reference node, guided and random",
+                    "the seeded bugs of the built-in Raft, guided and random",
                 ),
                 (
                     "whitewater score results/bugs/published.toml --cpu 10m",
-                    "published bugs of products",
+                    "published bugs of servers",
                 ),
                 (
                     "whitewater score --bug old-answers-count --ablate aim,strikes",
@@ -185,7 +185,7 @@ pub fn score() -> String {
                 ),
             ],
             &[
-                ("0", "the trials are done, whether or not they found the bugs"),
+                ("0", "the attempts are done, whether or not they found the bugs"),
                 ("2", "usage or configuration error, or the nodes never became ready"),
                 ("3", "interrupted: the same command resumes"),
                 ("4", "harness failure: whitewater itself failed, or the disk is full"),
@@ -211,7 +211,7 @@ pub fn debug() -> String {
         &[
             ("0", "done; a shell, command or gdb passes on its own exit code"),
             ("2", "usage error, or the node has no process at that time"),
-            ("3", "the replay diverged, or ended before that moment"),
+            ("3", "the replay diverged, or ended before that time"),
             ("4", "harness failure: whitewater itself failed"),
         ],
     )
@@ -232,7 +232,7 @@ pub fn exec() -> String {
             ("  N", "the exit code of the first seed that failed, or 128 plus its signal"),
             ("124", "that seed deadlocked, or reached --time-limit"),
             ("  2", "usage error, or the command cannot be started"),
-            ("  3", "interrupted, --wall-limit, a seed did not repeat, or gdb's moment never came"),
+            ("  3", "interrupted, --wall-limit, a seed did not repeat, or gdb never stopped"),
             ("  4", "harness failure: whitewater itself failed"),
         ],
     )

@@ -143,7 +143,7 @@ fn sites(_: Option<&str>, _: Option<&str>, _: &str) -> Result<Vec<Json>, String>
 fn print_sites(rows: &[Json]) {
     if rows.is_empty() {
         output::print_note(
-            "no site matches: a line may have no code, and code outside the product needs its \
+            "no code location matches: a line may have no code, and code outside the server needs its \
              full name, or `include` in the system file's [sites]",
         );
     }
@@ -184,7 +184,7 @@ fn api_workload() -> Json {
         "name": system::api::WORKLOAD,
         "model": "none",
         "needs": "a table `[api]` in the system file",
-        "summary": "the product's own commands, after which its nodes must agree",
+        "summary": "the server's own commands, after which its nodes must agree",
     })
 }
 

@@ -38,7 +38,7 @@ pub fn rows(
         programs.iter().filter(|it| !is_jar(it)).flat_map(|it| libraries_of(it)).collect();
     rows.extend(libraries.iter().flat_map(|it| rows_of(it, &scope, pattern)).flatten());
     match reasons.len() == programs.len() && rows.is_empty() {
-        true => Err(format!("no sites: {}", reasons.join("\n"))),
+        true => Err(format!("no code locations: {}", reasons.join("\n"))),
         false => Ok(rows),
     }
 }
@@ -74,12 +74,10 @@ fn rows_of(program: &Path, scope: &Scope, pattern: &str) -> Result<Vec<Json>, No
 fn advice(why: &NoSites) -> &'static str {
     match why {
         NoSites::Format | NoSites::Foreign => {
-            "; if it only starts the product, name the product's executable with --binary"
+            "; if it only starts the server, name the server's executable with --binary"
         }
         NoSites::Stripped => "; give --binary a build with symbols, and with -g for source lines",
-        NoSites::Interpreter => {
-            "; for a JVM, name the product's jar or its directory with --binary"
-        }
+        NoSites::Interpreter => "; for a JVM, name the server's jar or its directory with --binary",
         _ => "",
     }
 }

@@ -120,9 +120,9 @@ enum Investigate {
     Reproduce(Box<reproduce::Arguments>),
     /// Print a run's node logs, faults and operations in time order.
     Logs(logs::Arguments),
-    /// Freeze a lockstep run at any moment and inspect a node.
+    /// Freeze a lockstep run at any time and inspect a node.
     Debug(Box<debug::Arguments>),
-    /// Find the moment at which a lockstep failure became likely.
+    /// Find the time at which a lockstep failure became likely.
     Explain(explain::Arguments),
     /// Compare two runs and show where they diverge.
     Diff(diff::Arguments),

@@ -187,7 +187,7 @@ pub fn search(
     let budget = scenario.budget.map_or(BUDGET_DEFAULT, |budget| budget.time);
     if !["system", "bug", "binary"].iter().any(|key| scenario.keys().contains(key)) {
         output::print_note(
-            "searching the reference Raft, which is correct: name your own system with --system",
+            "searching the built-in Raft, which is correct: name your own system with --system",
         );
     }
 

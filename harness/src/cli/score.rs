@@ -52,24 +52,24 @@ pub struct Arguments {
     /// Measure with traces, without them, or both [default: as the list says].
     #[arg(long, value_enum, conflicts_with = "no_trace", help_heading = "Score")]
     traces: Option<Traces>,
-    /// Trials for each bug and search.
+    /// Attempts for each bug and search.
     #[arg(long = "repeat", alias = "tries", value_name = "TIMES", help_heading = "Score")]
     #[arg(default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     tries: u32,
-    /// CPU time of a trial, including the nodes.
+    /// CPU time of an attempt, including the nodes.
     #[arg(long, value_name = "TIME", default_value = "30s", help_heading = "Score")]
     cpu: Span,
-    /// The seed from which the trials draw theirs [default: that of --out, or random].
+    /// The seed from which those of the attempts derive [default: that of --out, or random].
     #[arg(long, help_heading = "Score")]
     seed: Option<u64>,
-    /// Run one shard of the trials, such as `2/5`. All shards need the same --seed.
+    /// Run one shard of the attempts, such as `2/5`. All shards need the same --seed.
     #[arg(long, value_name = "I/N", requires = "seed", help_heading = "Score")]
     shard: Option<Shard>,
-    /// Parallel runs of a trial [default: the number of CPUs].
+    /// Parallel runs of an attempt [default: the number of CPUs].
     #[arg(long, help_heading = "Score", value_parser = clap::value_parser!(u32).range(1..=1000))]
     jobs: Option<u32>,
 
-    /// Directory of the results. Trials that it already has are not repeated.
+    /// Directory of the results. Attempts that it already has are not repeated.
     #[arg(long, value_name = "DIR", default_value = "results/scores", help_heading = "Output")]
     out: PathBuf,
     /// Output format.
@@ -218,7 +218,7 @@ fn print(score: &Score<'_>, rows: &[Row], totals: &[Total], missing: usize) {
     let (limit, seed) = (Span(score.limit), score.seed);
     page.paragraph(
         0,
-        &format!("Per bug: medians. Each trial had {limit} of CPU time. Seed {seed}."),
+        &format!("Per bug: medians. Each attempt had {limit} of CPU time. Seed {seed}."),
     );
     if missing > 0 {
         let whose = if score.interrupts.was_signalled() { "" } else { " in other shards" };

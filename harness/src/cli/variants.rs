@@ -49,7 +49,9 @@ pub fn branch(
     if let Some(end) = replay.manifest.times.end.map(|end| Span(Duration::from_nanos(end)))
         && branch.at >= end
     {
-        return Err(usage(format!("cannot branch at {}: the run ended at {end}", branch.at)).into());
+        return Err(
+            usage(format!("cannot fork the run at {}: the run ended at {end}", branch.at)).into()
+        );
     }
     let mut replay = replay.for_variations();
     replay.scenario = replay.scenario.branched(branch);

@@ -80,7 +80,7 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
             );
             lost_writes(page, verdict);
             let hint = "the latest; `shrink` finds those that matter";
-            listed(page, verdict, RunVerdict::SITES, "Faults at sites", hint);
+            listed(page, verdict, RunVerdict::SITES, "Faults at code locations", hint);
         }
         Overall::Unknown => unknown(page, verdict, run.as_deref()),
         Overall::HarnessFailure => {}

@@ -32,8 +32,8 @@ impl Status {
         match self {
             Self::Pass => "pass",
             Self::Fail => "fail",
-            Self::NotOffered => "not offered",
-            Self::NotReached => "not reached",
+            Self::NotOffered => "skipped",
+            Self::NotReached => "inconclusive",
             Self::Missed => "missed",
         }
     }

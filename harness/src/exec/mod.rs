@@ -256,11 +256,11 @@ impl Execution {
         traced.chain(files).chain(self.tmp.discarded()).chain(disk).collect()
     }
 
-    /// The reason why the command has no sites; `None` if it has some.
+    /// The reason why the command has no code locations; `None` if it has some.
     pub fn why_no_sites(&self) -> Option<&str> {
         let has_none = self.machine.coverage().all(|(_, mut sites)| sites.next().is_none());
         let last = self.machine.files_without_sites().last();
-        has_none.then(|| last.map_or("the command has no sites", String::as_str))
+        has_none.then(|| last.map_or("the command has no code locations", String::as_str))
     }
 }
 

@@ -69,10 +69,16 @@ fn split<'a>(text: &'a str, separator: &str) -> (&'a str, Option<&'a str>) {
 }
 
 /// Parses the event position in a sentence such as
-/// `n2 (incarnation 1, event 642, term 3): leads term 3`.
+/// `n2 (incarnation 1, event 642, term 3): leads term 3`. Callers of [`of_events`] may pass the current wording.
 fn parse_place(sentence: &str) -> Option<EventPlace> {
-    let (node, rest) = sentence.split_once(" (incarnation ")?;
-    let (incarnation, rest) = rest.split_once(", event ")?;
+    let (node, rest) = sentence.split_once(" (")?;
+    let (incarnation, rest) = match rest.strip_prefix("event ") {
+        Some(rest) => ("0", rest),
+        None => {
+            let rest = rest.strip_prefix("incarnation ").or(rest.strip_prefix("after restart "))?;
+            rest.split_once(", event ")?
+        }
+    };
     let seq = rest.split([',', ')']).next()?;
     Some(EventPlace {
         node: node.into(),

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use checker::history::{Operation, Outcome};
-use checker::invariants::Witness;
+use checker::invariants::{Witness, with_restart};
 use checker::value::Value;
 use protocol::NodeId;
 use serde::{Deserialize, Serialize};
@@ -354,7 +354,7 @@ impl Evidence {
     /// Cites replies to `status`. They have no places, because places refer to traces.
     pub fn of_samples(samples: &[Witness]) -> Evidence {
         let sentence = |Witness { node, incarnation, seq, what, .. }: &Witness| {
-            format!("{node} (incarnation {incarnation}, `status` sample {seq}): {what}")
+            format!("{}, `status` sample {seq}: {what}", with_restart(node, *incarnation))
         };
         Evidence {
             events: samples.iter().map(sentence).collect(),

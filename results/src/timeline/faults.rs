@@ -103,7 +103,9 @@ fn effect(event: &FaultEvent, group: Option<Group>) -> String {
             format!("{} is injected on {targets}, with no recorded exit", event.fault)
         }
         (_, FaultParams::Kill { halt_after: Some(after), .. }) => {
-            format!("{targets} {are} killed within a step, after {after} effects")
+            format!(
+                "{targets} {are} killed in the middle of an event, after {after} of its messages and disk operations"
+            )
         }
         (_, FaultParams::Kill { between_syncs: Some(_), .. }) => {
             format!("{targets} {are} killed between two fsyncs")

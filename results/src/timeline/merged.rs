@@ -162,8 +162,12 @@ fn of_faults<'a>(faults: &[FaultEvent]) -> Source<'a> {
 fn of_process<'a>(clock: &'a RunTimes, node: &'a NodeId, exits: bool) -> Source<'a> {
     let lifetimes = clock.lifetimes(node).filter(|_| !clock.is_estimated());
     Box::new(lifetimes.filter_map(move |(number, start, exit)| {
-        let (time, verb) = if exits { (exit?, "exits") } else { (start, "starts") };
-        Some(Entry::new(time, Kind::Process, Some(node), format!("incarnation {number} {verb}")))
+        let (time, text) = match (exits, number) {
+            (true, _) => (exit?, "the process exits".to_owned()),
+            (false, 0) => (start, "the process starts".to_owned()),
+            (false, _) => (start, format!("the process starts again (restart {number})")),
+        };
+        Some(Entry::new(time, Kind::Process, Some(node), text))
     }))
 }
 

@@ -149,7 +149,9 @@ pub enum NoSites {
     #[error("is not an x86-64 ELF file")]
     Format,
     /// It runs JIT-compiled or interpreted code.
-    #[error("is an interpreter or a virtual machine, and sites in its programs are unsupported")]
+    #[error(
+        "is an interpreter or a virtual machine, and code locations in its programs are unsupported"
+    )]
     Interpreter,
     /// It belongs to the operating system, such as a shell or libc.
     #[error("is not part of the product")]

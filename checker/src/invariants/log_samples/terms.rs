@@ -54,7 +54,7 @@ impl Terms {
                     result.compared += 1;
                     if *term < before {
                         let why = format!(
-                            "{node} begins incarnation {incarnation} in term {term}, though it had \
+                            "{node} is in term {term} after restart {incarnation}, though it had \
                              {how} term {before}"
                         );
                         let (events, focus) = (vec![witness.clone()], Focus::term(before));

@@ -56,7 +56,7 @@ impl Restarts {
                     coverage.add(Clause::TermSurvives);
                     if term < synced {
                         let why = format!(
-                            "{} begins incarnation {incarnation} in term {term}, though term \
+                            "{} is in term {term} after restart {incarnation}, though term \
                              {synced} was durable",
                             cluster.names.name(node)
                         );

@@ -3,7 +3,8 @@
 //! Stored verdicts have the earlier wording, and users' known-failure files and score lists quote
 //! it in `contains`. `rewordings.txt` has a pair of templates for each reworded sentence: `- OLD`,
 //! then `+ NEW`. A placeholder `{name}` matches as little text as possible. If it begins or ends a
-//! template, it extends to the beginning or end of the text.
+//! template, it extends to the beginning or end of the text. A line `===` ends the rewordings of
+//! one release, so that a later release can reword a sentence again.
 
 mod anomalies;
 pub(super) mod findings;
@@ -15,21 +16,29 @@ pub(super) use anomalies::{anomaly_name, released_name};
 /// Bounds the work on a long text, such as the reason given by a user's checker.
 const REPLACEMENTS_MAX: usize = 64;
 
-/// Pairs of old and new templates.
-static REWORDINGS: LazyLock<Vec<[Template; 2]>> =
-    LazyLock::new(|| parse(include_str!("rewordings.txt")));
+/// Pairs of old and new templates for each release, from the earliest.
+static REWORDINGS: LazyLock<Vec<Vec<[Template; 2]>>> =
+    LazyLock::new(|| include_str!("rewordings.txt").split("\n===\n").map(parse).collect());
 
-/// Whether a finding's reason contains `part`, in either wording.
+/// Whether a finding's reason contains `part`, in the wording of any release.
 pub fn reason_contains(reason: &str, part: &str) -> bool {
-    reason.contains(part)
-        || [Wording::Old, Wording::New]
-            .iter()
-            .any(|&to| translate(&REWORDINGS, reason, to).contains(part))
+    let mut text = current_wording(reason);
+    if reason.contains(part) || text.contains(part) {
+        return true;
+    }
+
+    for table in REWORDINGS.iter().rev() {
+        text = translate(table, &text, Wording::Old);
+        if text.contains(part) {
+            return true;
+        }
+    }
+    false
 }
 
 /// A finding's text in the current wording.
 pub(super) fn current_wording(text: &str) -> String {
-    translate(&REWORDINGS, text, Wording::New)
+    REWORDINGS.iter().fold(text.to_owned(), |text, table| translate(table, &text, Wording::New))
 }
 
 #[derive(Clone, Copy)]
@@ -143,12 +152,28 @@ mod tests {
 
     #[test]
     fn every_pair_translates_in_both_directions() {
-        assert!(REWORDINGS.len() > 1);
-        let is_wrong = |[old, new]: &&[Template; 2]| {
-            current_wording(&filled(old)) != filled(new)
-                || !reason_contains(&filled(new), &filled(old))
-        };
-        let wrong: Vec<_> = REWORDINGS.iter().filter(is_wrong).map(|it| filled(&it[0])).collect();
-        assert!(wrong.is_empty(), "{wrong:#?}");
+        for table in REWORDINGS.iter() {
+            assert!(table.len() > 1);
+            let is_wrong = |[old, new]: &&[Template; 2]| {
+                translate(table, &filled(old), Wording::New) != filled(new)
+                    || !reason_contains(&current_wording(&filled(new)), &filled(old))
+            };
+            let wrong = Vec::from_iter(table.iter().filter(is_wrong).map(|it| filled(&it[0])));
+            assert!(wrong.is_empty(), "{wrong:#?}");
+        }
+    }
+
+    #[test]
+    fn a_crash_matches_each_earlier_wording_of_the_same_start_only() {
+        let first = "node n1 exited unexpectedly 1.903 s into the run: exit code 2";
+        let later =
+            "node n1 (after restart 2) exited unexpectedly 1.903 s into the run: exit code 2";
+
+        for verb in ["exited unexpectedly", "ended unprompted 1.903 s"] {
+            let quoted = |incarnation: u32| format!("node n1 (incarnation {incarnation}) {verb}");
+            assert!(reason_contains(first, &quoted(0)) && !reason_contains(first, &quoted(2)));
+            assert!(reason_contains(later, &quoted(2)) && !reason_contains(later, &quoted(0)));
+        }
+        assert!(!reason_contains(later, "(incarnation 0)"));
     }
 }

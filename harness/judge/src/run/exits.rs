@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use checker::invariants::with_restart;
 use cluster::host::crash_log;
 use cluster::manifest::{ChildCrash, Manifest};
 use results::fault_log::{FaultEvent, FaultEvidence};
@@ -49,9 +50,9 @@ impl Exit {
         let origin =
             self.signature.as_ref().map(|it| format!(", after {}", it.cause())).unwrap_or_default();
         let said = crash_log::cause(log_tail).map(|line| format!(": {line}")).unwrap_or_default();
-        let seconds = *time as f64 / 1e9;
+        let (who, seconds) = (with_restart(node, *incarnation), *time as f64 / 1e9);
         let reason = format!(
-            "{subject} {node} (incarnation {incarnation}) exited unexpectedly {seconds:.3} s into the run{origin}: {status}{said}"
+            "{subject} {who} exited unexpectedly {seconds:.3} s into the run{origin}: {status}{said}"
         );
 
         let by_log = Signature::of_exit(status, log_tail);

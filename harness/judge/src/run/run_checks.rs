@@ -205,7 +205,7 @@ mod tests {
         let both = with(vec![exit(Some("the disk is full")), exit(None)]);
         let check = super::super::exits::check(&both).store();
         assert_eq!(check.verdict, CheckVerdict::Violation);
-        assert!(check.reason.contains("node n2 (incarnation 1)"), "{}", check.reason);
+        assert!(check.reason.contains("node n2 (after restart 1)"), "{}", check.reason);
         assert!(check.reason.contains("1.500 s") && check.reason.ends_with(": panicked"));
         assert_eq!(Evidence::of(&check).records().len(), 1);
         assert_eq!(harness_failures(&both).len(), 1);

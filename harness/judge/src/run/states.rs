@@ -59,14 +59,14 @@ fn undiverged(results: &StateResults) -> Check {
         }
         None | Some(FinalState::Lagging { .. }) => unknown("the run ended before the last comparison".into()),
         Some(FinalState::Unread(why)) => unknown(why.clone()),
-        Some(FinalState::NotLocal(why)) => unknown(format!("the comparison is vacuous: {why}")).with_advice(
-            "The reads seem to be forwarded to a leader. Give `fence.read` and `state` the product's option for stale or local reads.",
+        Some(FinalState::NotLocal(why)) => unknown(format!("the comparison proves nothing: {why}")).with_advice(
+            "The reads seem to be forwarded to a leader. Give `fence.read` and `state` the server's option for stale or local reads.",
         ),
-        _ if results.accepted == 0 => unknown("the comparison is vacuous: no command succeeded".into())
+        _ if results.accepted == 0 => unknown("the comparison proves nothing: no command succeeded".into())
             .with_advice("The history has the reply to each command."),
-        _ if !results.has_changed => unknown("the comparison is vacuous: the state never changed".into())
+        _ if !results.has_changed => unknown("the comparison proves nothing: the state never changed".into())
             .with_advice("`state` must read what `commands` write. The history has the reply to each command."),
-        _ if across_nodes + across_recoveries == 0 => unknown("the comparison is vacuous: no state had a counterpart".into())
+        _ if across_nodes + across_recoveries == 0 => unknown("the comparison proves nothing: no state had a counterpart".into())
             .with_advice("It needs two nodes that take requests, or a restart of a `durable` system."),
         Some(FinalState::Compared) => {
             let reason = format!(
@@ -183,7 +183,7 @@ pub fn not_covered(manifest: &Manifest) -> Vec<String> {
         );
     }
     if results.lost_fences > 0 {
-        all.push("the durability of a fence that no node showed after a recovery".into());
+        all.push("the durability of a barrier write that no node showed after a recovery".into());
     }
     all
 }

@@ -185,7 +185,7 @@ impl Records<'_> {
         }
         for reason in self.manifest.unsupported_triggers.iter().filter(|it| !refused.contains(it)) {
             let advice = "Give the trigger what it needs, or remove what waits for it. Triggers are \
-                          armed after the start; `whitewater list sites` finds the names of sites.";
+                          armed after the start; `whitewater list sites` finds the names of code locations.";
             omissions.push(Omission { reason: reason.clone(), advice });
         }
         if !omissions.is_empty() || !is_unreported || self.manifest.quirks().no_service_evidence {
@@ -297,7 +297,9 @@ impl Records<'_> {
         let scenario = &self.manifest.scenario;
         let mut limits = fault_effects::skipped_faults(scenario, self.faults);
         if self.manifest.internal.has_partial_episodes {
-            limits.push("the parts of episodes that did not take place (see episodes.json)".into());
+            limits.push(
+                "the parts of targeted tests that did not take place (see episodes.json)".into(),
+            );
         }
 
         // An old run has less evidence, and is only told what a new one would be vacuous for.

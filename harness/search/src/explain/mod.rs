@@ -100,14 +100,13 @@ pub fn explain(
         if *lost * 2 >= samples || (rate.runs < tried && (launcher.should_stop)()) {
             incomplete = Some(match (launcher.should_stop)() {
                 true => "it was interrupted, or --budget ran out",
-                false => "most branches could not be completed",
+                false => "most forks could not be completed",
             });
             return None;
         }
 
         let seconds = time as f64 / 1e9;
-        frontend
-            .step(&format!("branches at {seconds:.3} s: {} of {} fail", rate.failed, rate.runs));
+        frontend.step(&format!("forks at {seconds:.3} s: {} of {} fail", rate.failed, rate.runs));
         Some(rate)
     });
     if let Some(error) = failure {

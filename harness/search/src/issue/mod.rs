@@ -43,8 +43,6 @@ pub const FILE_NAME: &str = "issue.md";
 
 /// The trigger of a failure that no fault precedes.
 pub const NO_FAULT: &str = "no fault";
-/// Precedes a trigger that may not be minimal.
-pub const AT_MOST: &str = "at most ";
 
 const TITLE_CHARS: usize = 160;
 const LINE_CHARS: usize = 500;
@@ -101,7 +99,7 @@ impl Issue {
             escaped(&title)
         );
         if check.outside_model {
-            head += "\nThe steps include faults that the product is not said to tolerate.\n";
+            head += "\nThe steps include faults that the system does not claim to tolerate.\n";
         }
         let (secrets, outline) = (Secrets::of_run(run), Outline::of(run, &manifest, check));
         let mask = secrets.mask();

@@ -62,7 +62,7 @@ impl Shrunk {
         Some(if self.is_minimal || trigger == issue::NO_FAULT {
             trigger.to_owned()
         } else {
-            format!("{}{trigger}", issue::AT_MOST)
+            format!("{trigger} (or less: shrinking did not finish)")
         })
     }
 

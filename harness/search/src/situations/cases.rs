@@ -130,9 +130,9 @@ cases! {
         "A candidate needs a majority of all voters in one term, and retries after a random timeout (Raft paper, 5.2).";
     vote_restart "vote-restart" [VOTE, Durability] "a voter restarts between its vote and the reply"
         "Term and vote are persisted together, before the reply (Raft paper, figure 2).";
-    candidate_restart "candidate-restart" [VOTE, Durability] "a candidate restarts, and a rival asks for its vote"
+    candidate_restart "candidate-restart" [VOTE, Durability] "a candidate restarts, and another candidate asks for its vote"
         "A candidate persists its term and its own vote before it asks for others (Raft paper, figure 2).";
-    leader_restart "leader-restart" [VOTE, Durability] "a new leader restarts, and a rival asks for its vote"
+    leader_restart "leader-restart" [VOTE, Durability] "a new leader restarts, and another candidate asks for its vote"
         "A leader's own vote stays durable for the whole term (Raft paper, figure 2).";
     deposed_read "deposed-read" [] "a deposed leader receives a read"
         "A leader confirms its leadership with a majority before it serves a read (Raft paper, 8).";
@@ -154,7 +154,7 @@ cases! {
         "A candidate counts only the votes of its current term (Raft paper, 5.2).";
     stale_ack "stale-ack" [APPEND] "a leader of two terms gets acknowledgements of the first"
         "A new leader resets matchIndex, and ignores replies of earlier terms (Raft paper, figure 2).";
-    late_request "late-request" [VOTE] "a rival asks for votes after the election"
+    late_request "late-request" [VOTE] "another candidate asks for votes after the election"
         "A node keeps its one vote for the whole term, also once the term has a leader (Raft paper, 5.2).";
     late_ack "late-ack" [APPEND] "an acknowledgement arrives after further entries"
         "matchIndex covers only the entries of the request that was answered (Raft paper, figure 2).";

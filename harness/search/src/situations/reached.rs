@@ -243,7 +243,7 @@ fn rival_after_restart(record: &Record, role: &str) -> Reached {
     require(has_role, "the node was not killed in that role")?;
 
     let has_rival = record.vote(4, term) == Some(rival) && record.at(1, asked).term <= term;
-    require(has_rival, "no rival asked for a vote in that term")?;
+    require(has_rival, "no other candidate asked for a vote in that term")?;
     reached(format!(
         "{node} was killed as {role} of term {term}, and restarted while {rival} needed its vote in that term"
     ))
@@ -375,7 +375,7 @@ pub fn disruptive_rejoin(record: &Record) -> Reached {
         _ => None,
     });
     if campaigns.last() != Some(true) {
-        return Err("the isolated node traced no campaign");
+        return Err("the isolated node logged no campaign");
     }
 
     let term_at = |time| before(time).map(|event| event.head.term).max().unwrap_or(0);
@@ -467,8 +467,10 @@ fn candidacy(record: &Record, candidate: Node) -> Result<(i64, u64), &'static st
 pub fn late_request(record: &Record) -> Reached {
     let (released, term) = candidacy(record, 3)?;
     let mut leaders = [1, 2, 4].into_iter().filter_map(|it| record.leading(it, released));
-    let leader =
-        &leaders.find(|it| it.term == term).ok_or("no other node led the rival's term")?.node;
+    let leader = &leaders
+        .find(|it| it.term == term)
+        .ok_or("no other node led the other candidate's term")?
+        .node;
     reached(format!("the requests of {} arrived after {leader} had won term {term}", record.id(3)))
 }
 

@@ -13,7 +13,7 @@ pub enum Format {
     Perfetto,
     /// A Jepsen history.
     Edn,
-    /// The function coverage of a traced run, for genhtml.
+    /// The function coverage of a run under ptrace, for genhtml.
     Lcov,
     /// A bug report in Markdown, for a reader who does not know whitewater.
     Issue,
@@ -29,7 +29,7 @@ pub fn lcov(run: &RunDir) -> Result<String, String> {
     let coverage = CodeCoverage::read(run.path()).map_err(|error| error.to_string())?;
     Some(coverage.lcov()).filter(|text| !text.is_empty()).ok_or_else(|| {
         let why = match coverage.report() {
-            None => "only a complete lockstep run of unmodified binaries with sites, records it"
+            None => "only a complete lockstep run of unmodified binaries with symbols records it"
                 .to_owned(),
             Some(report) if report.binaries.is_empty() => report.headline(),
             Some(_) => "its binaries have no line tables".to_owned(),

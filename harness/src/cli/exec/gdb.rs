@@ -56,7 +56,9 @@ fn why_no_stop(arguments: &Arguments, execution: &Execution) -> String {
     match &arguments.site {
         _ if foreground::is_interrupted() => "the run was interrupted".to_owned(),
         Some(site) if execution.machine.coverage().all(|it| it.0.find(site).is_empty()) => {
-            format!("the command has no site {site:?}: see `whitewater list sites --binary`")
+            format!(
+                "the command has no code location {site:?}: see `whitewater list sites --binary`"
+            )
         }
         _ => format!("the run ended at {at}s without a stop: choose --at, --before or --site"),
     }

@@ -61,7 +61,7 @@ pub struct Arguments {
     #[arg(long, value_name = "I/N", requires = "seed", help_heading = "Soak")]
     #[arg(hide_short_help = true)]
     shard: Option<Shard>,
-    /// How runs are chosen [default: guided for nodes of the lockstep protocol, sequences for a product, or
+    /// How runs are chosen [default: guided for nodes of the lockstep protocol, sequences for an unmodified server, or
     /// episodes with --corpus, else random].
     #[arg(long, value_enum, help_heading = "Soak", hide_short_help = true)]
     search: Option<Search>,

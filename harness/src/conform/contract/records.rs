@@ -42,7 +42,8 @@ pub fn breaches(run: &Run, found: &mut Findings) {
 
 pub fn exit_text(exit: &UnexpectedExit) -> String {
     let cause = crash_log::cause(&exit.log_tail).map(|it| format!(": {it}")).unwrap_or_default();
-    format!("{} (incarnation {}) ended with {}{cause}", exit.node, exit.incarnation, exit.status)
+    let node = checker::invariants::with_restart(&exit.node, exit.incarnation);
+    format!("{node} ended with {}{cause}", exit.status)
 }
 
 pub fn startup(run: &Run, found: &mut Findings) {

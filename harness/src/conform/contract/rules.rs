@@ -13,7 +13,7 @@ macro_rules! rules {
 
 rules! {
     Starts "L1" "the cluster starts and serves"
-        "A product must listen on its `[ports]` and answer its client program; see its log. Other nodes listen on `client_addr` and `peer_addr`, or answer `init` with `init_ok`. End each line with a newline, and flush it.";
+        "An unmodified server must listen on its `[ports]` and answer its client program; see its log. Other nodes listen on `client_addr` and `peer_addr`, or answer `init` with `init_ok`. End each line with a newline, and flush it.";
     InvalidConfig "L2" "an invalid configuration exits with code 2"
         "Validate `node.json` or `launch`, including the names in `bugs`. Print one line to standard error and exit with code 2.";
     ConfigFields "L3" "unknown fields of the configuration and of steps are ignored"
@@ -86,12 +86,12 @@ rules! {
         "Buffer writes in memory until `fsync`, or remove the feature `forgetful-disk`.";
     LateSync "S6" "a late sync completes only with `synced`"
         "Hold back the data and all dependent messages until `synced`, or remove the feature `late-sync`.";
-    TraceStart "T1" "each incarnation traces `start` first"
+    TraceStart "T1" "`start` is the first Raft event after each start"
         "Write `start` with the recovered state before any other event or message.";
     TraceHead "T2" "events carry the right `v`, `node`, `inc` and `t_ns`"
         "Take `node` and `inc` from the configuration. In lockstep, `t_ns` is `now_ns`.";
     TraceSeq "T3" "`seq` counts from 0 without gaps"
-        "Assign `seq` and write the line under one lock. Start at 0 in each incarnation.";
+        "Assign `seq` and write the line under one lock. Count from 0 again after a restart.";
     TraceFields "T4" "events are JSON lines with all required fields"
         "Compare the event with the table in PROTOCOL.md. Numbers are JSON integers.";
     Unbuffered "T5" "events are written before dependent messages"

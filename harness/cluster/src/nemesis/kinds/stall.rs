@@ -39,7 +39,7 @@ pub const KIND: &FaultKind = &FaultKind {
 /// The parameter that lists when bursts of requests are sent to the stalled node, relative to the
 /// start of the stall.
 pub const BURSTS: &str = "bursts";
-pub const UNREACHED: &str = "no thread reached its site";
+pub const UNREACHED: &str = "no thread reached its code location";
 
 /// A site is drawn either from new sites or from counted sites (those that the workload has reached
 /// before). A run enables each of the two methods with this probability (swarm testing), unless the

@@ -593,7 +593,7 @@ impl Rounds {
         let (fence, read) = (self.states.fence?, &self.plan.api.fence.read);
         match self.states.readings.get(node)? {
             Reading::Behind(reply) if shows_fence(reply, fence) => {
-                Some(format!("{node} shows its fence, but not its state in time"))
+                Some(format!("{node} shows the barrier write, but not its state in time"))
             }
             Reading::Behind(reply) => {
                 Some(format!("`{read}` at {node} does not show {fence}, but `{reply}`"))

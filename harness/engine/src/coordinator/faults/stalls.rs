@@ -81,8 +81,7 @@ impl Traps {
 impl Faults {
     /// Makes the run `unknown`, if a scripted fault waited for a site that was never reached.
     pub(super) fn unreached(&self, kind: &FaultKind, site: Option<&str>) -> Option<Action> {
-        let why =
-            format!("no thread reached the site `{}` while fault {} waited", site?, kind.name);
+        let why = format!("no thread reached `{}` while fault {} waited", site?, kind.name);
         (!self.plan.optional_sites).then_some(Action::Note(Note::Unfired(why)))
     }
 

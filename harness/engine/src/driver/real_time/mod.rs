@@ -460,7 +460,7 @@ impl RealTime {
                 Action::SampleStacks => self.record_stacks(),
                 Action::HealDisks(_) | Action::EndStall(_) => {}
                 Action::Survey(_) | Action::WatchSites(_) | Action::Stall { .. } => {
-                    self.fail("sites need an unmodified binary in lockstep".to_owned());
+                    self.fail("code locations need an unmodified binary in lockstep".to_owned());
                 }
                 Action::Excuse { node, incarnation } => {
                     self.records.write(|r| r.excuse_exited(node, incarnation));

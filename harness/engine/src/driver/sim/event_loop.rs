@@ -86,7 +86,9 @@ pub(super) trait Driver {
     }
 
     fn watch_sites(&mut self, _: &[SiteWatch]) -> Option<Event> {
-        Some(Event::HarnessFailed("sites need an unmodified binary in lockstep".to_owned()))
+        Some(Event::HarnessFailed(
+            "code locations need an unmodified binary in lockstep".to_owned(),
+        ))
     }
 
     fn survey(&mut self, _is_on: bool) -> Option<Event> {

@@ -35,7 +35,7 @@ pub fn obstacle(event: &FaultEvent) -> Option<String> {
         {
             None
         }
-        (Some(Group::Stall), _) => Some("a stall of one thread at a site".into()),
+        (Some(Group::Stall), _) => Some("a stall of one thread at a code location".into()),
         _ if !blocked_links(event).is_empty() => None,
         _ => Some(format!("the fault {}", event.fault)),
     }

@@ -20,7 +20,7 @@ pub fn remove_episodes(shrinker: &Shrinker<'_>, mut best: Settings) -> Settings 
     if all.len() < 2 {
         return best;
     }
-    shrinker.report("removing episodes", &best);
+    shrinker.report("removing targeted tests", &best);
     let last = &all[all.len().saturating_sub(SUSPECTS)..];
     let lists =
         Vec::from_iter(last.chunks(1).rev().chain((last.len() < all.len()).then_some(last)));

@@ -182,7 +182,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     if let Some(episodes) = &summary.episodes {
         let _ = write!(
             out,
-            "\n## Targeted tests\n\n{}.\n\n| operation | sites | tested | concurrent steps that it never met |\n\
+            "\n## Targeted tests\n\n{}.\n\n| operation | code locations | tested | concurrent steps that it never met |\n\
              |---|---|---|---|\n",
             escaped(&episodes.headline())
         );
@@ -417,7 +417,8 @@ pub fn frequency(group: &GroupSummary) -> String {
         return "only in a retry of an earlier soak's failure".to_owned();
     }
 
-    let omitted = group.omitted.iter().map(|(fault, runs)| format!("; {runs} omitted {fault}"));
+    let omitted =
+        group.omitted.iter().map(|(fault, runs)| format!("; {runs} runs left out {fault}"));
     let FailureRate { failed, runs: all } = group.unsteered;
     let damping = match String::from_iter(omitted) {
         omitted if omitted.is_empty() => omitted,
@@ -452,7 +453,7 @@ pub fn size(shrink_result: &ShrinkResult) -> String {
         count => format!("{count} {one}s"),
     };
     if shrink_result.episodes > 0 {
-        return counted(shrink_result.episodes, "episode");
+        return counted(shrink_result.episodes, "targeted test");
     }
 
     let faults = counted(shrink_result.fault_events, "fault event");

@@ -99,7 +99,8 @@ pub fn row(cause: &CauseSummary, summary: &Summary, folder: &Path) -> Row {
 /// `42 %, 0 %, now 24 %`.
 fn recent(cause: &CauseSummary, runs: u64) -> String {
     let earlier = String::from_iter(cause.recent.iter().map(|it| percent(it.share()) + ", "));
-    format!("{earlier}now {}", percent(cause.count as f64 / runs.max(1) as f64))
+    let now = if earlier.is_empty() { "" } else { "now " };
+    format!("{earlier}{now}{}", percent(cause.count as f64 / runs.max(1) as f64))
 }
 
 /// The links are relative to `summary.md`.
@@ -119,7 +120,7 @@ pub fn markdown(rows: &[Row]) -> String {
             Vec::from_iter(links).join(", ")
         )
     };
-    let head = "\n| cause | symptom | runs | since earlier soaks | failure rate | reports |\n|---|---|---|---|---|---|\n";
+    let head = "\n| failure | symptom | runs | since earlier soaks | failure rate | reports |\n|---|---|---|---|---|---|\n";
     rows.first().map(|_| head.to_owned()).into_iter().chain(rows.iter().map(line)).collect()
 }
 

@@ -12,9 +12,10 @@ const INTERVALS_MAX: u64 = 12;
 const BAR_MAX: f64 = 40.0;
 
 /// Explains the plot.
-pub const LEGEND: &str = "States are protocol conditions, log templates, message sequences and file operations of \
-    valid or vacuous runs; the bars are logarithmic. Once few are new, change faults, options or workloads instead of \
-    soaking longer. Guided runs are related, so failure rates describe the search.";
+pub const LEGEND: &str = "A state is a situation of the protocol, a kind of log line, or a sequence of messages or \
+    file operations. Only runs without a failure count, and the bars are logarithmic. Once few states are new, change the faults, \
+    options or workload instead of soaking longer. The search builds on earlier runs, so the failure rates are not those of \
+    independent seeds.";
 
 /// The field `discovery` of `summary.json`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
@@ -51,7 +52,7 @@ impl Discovery {
         let late = &self.new_states[self.new_states.len() / 2..];
         let (all, late) = (plural(sum(&self.new_states), "state"), sum(late));
         format!(
-            "{all} discovered, {late} in the second half; {} branched",
+            "{all} discovered, {late} in the second half; {} forked from earlier ones",
             plural(self.branches, "run")
         )
     }
@@ -83,7 +84,7 @@ mod tests {
         assert_eq!(discovery.new_states, [100, 0, 0, 9, 0, 0, 0, 0, 0, 0, 0, 3]);
         assert_eq!(
             discovery.headline(),
-            "112 states discovered, 3 in the second half; 1 run branched"
+            "112 states discovered, 3 in the second half; 1 run forked from earlier ones"
         );
         let bars: Vec<_> = discovery.plot().lines().map(|it| it.matches('█').count()).collect();
         assert_eq!(bars[..4], [40, 0, 0, 20]);

@@ -183,7 +183,9 @@ impl Scanner {
                     lines: self.lines(reads),
                 })
             }
-            _ => Reading::Failed("it showed the fence before its state, but not after it".into()),
+            _ => Reading::Failed(
+                "it showed the barrier write before its state, but not after it".into(),
+            ),
         }
     }
 }

@@ -84,7 +84,7 @@ impl Traced {
     fn excuse(&self, node: &Node, child: &tracer::ChildCrash, log: &[String]) -> Option<String> {
         let status = status_of(&child.crash);
         let excuse = if !child.is_of_server {
-            Some("it is not known to run the product's own code")
+            Some("it is not known to run the server's own code")
         } else if child.was_sent {
             Some("another process sent the signal")
         } else if node.is_terminating {

@@ -66,7 +66,7 @@ impl Traced {
             }
             None => "`[sites]` selects none of their code",
         };
-        Some(format!("the nodes have no sites: {why}"))
+        Some(format!("the nodes have no code locations: {why}"))
     }
 
     pub(super) fn examines_jvm(&self) -> bool {
@@ -102,7 +102,7 @@ impl Traced {
         let is_gone = |name: &&String| self.machine.coverage().all(|it| it.0.find(name).is_empty());
         let gone = self.sites.named.iter().filter(is_gone).map(|name| {
             let why = why.as_deref().unwrap_or("see `whitewater list sites`");
-            format!("no site `{name}` is in the nodes' binaries ({why})")
+            format!("no code location `{name}` is in the nodes' binaries ({why})")
         });
         let refused = why.iter().filter(|_| self.sites.names_stalls);
         let unmet = Vec::from_iter(
