@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use cluster::host::machine;
+use cluster::nemesis::needs::DELAY;
 use cluster::nemesis::needs::Steps;
 use cluster::system::KnownBug;
 use judge::signature::Signature;
@@ -69,6 +70,11 @@ impl Suggestion {
             lines.push(format!("contains = {}", toml(&self.contains)));
         }
 
+        if self.needs.faults.iter().any(|it| it == DELAY) {
+            lines.push(format!(
+                "# {DELAY:?} stands for any partition, pause or other network fault."
+            ));
+        }
         let lists = [
             ("may_violate", &self.may_violate),
             ("needs.faults", &self.needs.faults),

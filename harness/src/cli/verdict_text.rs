@@ -22,6 +22,7 @@ use report::meaning::{self, Remedy};
 use results::coverage::{Coverage, Report};
 use results::evidence::{Evidence, Examined};
 use results::{Check, CheckVerdict, Overall, RunDir, RunManifest, RunVerdict};
+use search::issue::damage::{NOT_REWRITTEN, after_proof};
 use search::run::symptom::{DEBUG_ADVICE, Moment};
 use serde_json::Value as Json;
 
@@ -76,7 +77,7 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
                 verdict,
                 LEAD_UP,
                 "Before it",
-                "the latest writes, operator calls and events of each kind",
+                "the latest writes, administrative requests and events of each kind",
             );
             lost_writes(page, verdict);
             let hint = "the latest; `shrink` finds those that matter";
@@ -404,20 +405,11 @@ fn finding(page: &mut Page, check: &Check, verbose: bool) {
         page.paragraph(0, headline);
         page.gap();
     }
-    // The headline and the diagram say what a stale read is. Its proof is a chain of orderings.
-    let is_stale_read = Evidence::of(check).anomaly.as_deref() == Some("stale-read")
-        && check.name == "linearizable";
-    let hides_proof = is_stale_read && !verbose && check.headline().is_some();
-    let detail = check.detail();
-    match detail.split_once("; no value was written twice").filter(|_| hides_proof) {
-        Some((_, advice)) => {
-            let end = if advice.is_empty() { "." } else { advice };
-            page.paragraph(
-                0,
-                &format!("Nothing wrote the old value again (--verbose shows the proof){end}"),
-            );
+    match after_proof(&check.reason).filter(|_| !verbose && check.headline().is_some()) {
+        Some(rest) => {
+            page.paragraph(0, &format!("{NOT_REWRITTEN} (--verbose shows the proof){rest}"));
         }
-        None => page.paragraph(0, &detail),
+        None => page.paragraph(0, &check.detail()),
     }
     page.gap();
     if check.outside_model {

@@ -12,7 +12,7 @@ pub use crate::system::Steps;
 /// The faults after which a process starts again.
 const RESTART: &str = "any restart";
 /// The faults that let a node or a thread fall behind the others.
-const DELAY: &str = "any delay";
+pub const DELAY: &str = "any delay";
 
 /// One entry of a list of needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

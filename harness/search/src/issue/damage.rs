@@ -106,6 +106,22 @@ pub fn headline(check: &str, reason: &str) -> String {
     }
 }
 
+/// What follows the proof in the reason of a stale read. The proof is a chain of orderings, which few readers need.
+pub fn after_proof(reason: &str) -> Option<&str> {
+    let (_, rest) = reason.split_once("; no value was written twice")?;
+    reason.starts_with("Stale read").then_some(if rest.is_empty() { "." } else { rest })
+}
+
+/// A finding's reason, with one sentence in the place of a stale read's proof.
+pub fn without_proof(reason: &str) -> String {
+    match (reason.split_once(". "), after_proof(reason)) {
+        (Some((first, _)), Some(rest)) => format!("{first}. {NOT_REWRITTEN}{rest}"),
+        _ => reason.to_owned(),
+    }
+}
+
+pub const NOT_REWRITTEN: &str = "Nothing wrote the old value again";
+
 /// The [`headline`], or as many of its leading clauses as fit. Only a single clause is cut short.
 pub fn title(check: &str, reason: &str, chars_max: usize) -> String {
     let whole = headline(check, reason);

@@ -53,6 +53,10 @@ pub fn of_run(offered: &[String], index: u64, seed: u64) -> Option<String> {
 pub fn headline(runs: &BTreeMap<String, u64>) -> Option<String> {
     let (total, cases) = (runs.values().sum(), runs.len() as u64);
     (total > 0).then(|| {
-        format!("{} varied {} of the Raft suite", plural(total, "run"), plural(cases, "case"))
+        format!(
+            "{} followed {} of the Raft suite, with random changes",
+            plural(total, "run"),
+            plural(cases, "case")
+        )
     })
 }

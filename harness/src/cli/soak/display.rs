@@ -8,6 +8,7 @@ use cluster::host::shell::quoted;
 use cluster::words::successes;
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use results::Span;
+use search::issue::damage::without_proof;
 use search::run::symptom::DEBUG_ADVICE;
 use search::soak::plan::Plan;
 use search::soak::reports::acceptance::{Disuse, KnownSummary};
@@ -285,7 +286,7 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
     if let Some(versions) = versions(summary, group) {
         page.paragraph(TEXT_AT, &versions);
     }
-    page.paragraph(TEXT_AT, &first.reason);
+    page.paragraph(TEXT_AT, &without_proof(&first.reason));
     group.remarks.iter().for_each(|it| page.item(0, (BOLD, "rejected"), TEXT_AT, it));
     group.splits.iter().for_each(|it| page.item(0, (BOLD, "split"), TEXT_AT, &other_needs(it)));
     group.follows.iter().for_each(|it| page.item(0, (BOLD, "follows"), TEXT_AT, &it.to_string()));
@@ -298,7 +299,7 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
         page.item(0, (BOLD, "needs"), TEXT_AT, needs);
     }
     if let Some(clue) = group.clues.first() {
-        page.item(0, (BOLD, "peculiar"), TEXT_AT, &format!("{}: {}", clue.counts(), clue.text));
+        page.item(0, (BOLD, "clue"), TEXT_AT, &format!("{}: {}", clue.counts(), clue.text));
     }
     group.candidates.iter().for_each(|bug| page.item(0, (BOLD, "may be"), TEXT_AT, bug));
     if let Some(path) = group.issue_page(folder) {

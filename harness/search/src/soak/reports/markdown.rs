@@ -20,6 +20,7 @@ use super::repeat;
 use super::summary::{GroupSummary, PatternSummary, State, Summary};
 use super::table::{self, of_builds, percent};
 use crate::change::base::UNCOMPARED;
+use crate::issue::damage::without_proof;
 use crate::situations;
 use crate::soak::plan::NOT_COMPARED;
 use crate::soak::schedule::features::Kind;
@@ -51,6 +52,9 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
 
     out.extend(summary.change.iter().map(|it| it.markdown(folder)));
     out += &table::markdown(&summary.table);
+    if counting.len() > 1 {
+        out += "\nOne bug can cause several kinds of failure.\n";
+    }
     if let Some(command) = accept_command(summary, folder) {
         let _ = write!(out, "\n{ACCEPT_ADVICE} {}\n", code(&command));
     }
@@ -165,7 +169,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
 
     if let Some(headline) = situations::headline(&summary.situations) {
         let ids = Vec::from_iter(summary.situations.keys().map(|id| code(id)));
-        let _ = write!(out, "\n## Situations\n\n{headline}: {}.\n", ids.join(", "));
+        let _ = write!(out, "\n## Raft suite\n\n{headline}: {}.\n", ids.join(", "));
     }
 
     if let Some(sequences) = &summary.sequences {
@@ -212,7 +216,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
         let _ = write!(out, "CPU time up to the last run, including the nodes: {cpu}.\n\n");
     }
     out +=
-        "| runs of | runs | violations | undecided | effective faults |\n|---|---|---|---|---|\n";
+        "| settings | runs | violations | undecided | effective faults |\n|---|---|---|---|---|\n";
     for cell in summary.cells.iter().take(CELLS_MAX) {
         let _ = writeln!(
             out,
@@ -274,8 +278,11 @@ fn tested(summary: &Summary) -> String {
         return String::new();
     }
     let operations = successes(summary.ok, summary.ok_under_faults);
-    let mut out =
-        format!("\n## Tested\n\n- Operations: {operations}\n- Faults: {}\n", faults(summary));
+    let systems = Vec::from_iter(summary.system_names.iter().map(|it| code(it))).join(", ");
+    let mut out = format!(
+        "\n## Tested\n\n- System: {systems}\n- Operations: {operations}\n- Faults: {}\n",
+        faults(summary)
+    );
     if let Some(text) = unchecked(summary) {
         let _ = writeln!(out, "- Not checked {}", escaped(&text));
     }
@@ -286,6 +293,7 @@ fn tested(summary: &Summary) -> String {
         let _ = writeln!(out, "- Warning: {}", escaped(caveat));
     }
     if let Some(faults) = summary.faults.as_ref().filter(|faults| !faults.is_empty()) {
+        out += "\nA fault is effective if there is evidence that it acted, such as a dropped message.\n";
         out += "\n| fault | injected | effective |\n|---|---|---|\n";
         for (kind, FaultTally { injected, effective }) in faults {
             let _ = writeln!(out, "| {} | {injected} | {effective} |", escaped(kind));
@@ -513,9 +521,10 @@ fn suggested_entries(summary: &Summary, groups: &[&GroupSummary]) -> String {
 
 fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     let first = &group.first;
-    let mut out = format!("{}\n\n- {}\n", escaped(&first.reason), escaped(&frequency(group)));
+    let reason = without_proof(&first.reason);
+    let mut out = format!("{}\n\n- {}\n", escaped(&reason), escaped(&frequency(group)));
     if let Some(needs) = group.shrunk.as_ref().and_then(|it| it.needs.as_ref()) {
-        let _ = writeln!(out, "- needs {}", escaped(needs));
+        let _ = writeln!(out, "- faults that remain after shrinking: {}", escaped(needs));
     }
     for remark in &group.remarks {
         let _ = writeln!(out, "- {}", escaped(remark));
@@ -530,14 +539,13 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
         let _ = writeln!(out, "- {kind}, {}: {}", clue.counts(), code(&clue.text));
     }
 
-    let _ = writeln!(
-        out,
-        "- first seen with seed {} (settings: {})",
-        first.seed_text,
-        escaped(&first.cell)
-    );
+    let _ = write!(out, "- first seen with seed {}", first.seed_text);
+    let _ = match summary.cells.len() {
+        1 => writeln!(out),
+        _ => writeln!(out, " (settings: {})", escaped(&first.cell)),
+    };
     if group.signature.is_some() {
-        let _ = writeln!(out, "- its runs violate {}", escaped(&group.checks.join(", ")));
+        let _ = writeln!(out, "- checks that its runs fail: {}", escaped(&group.checks.join(", ")));
     }
     for bug in &group.candidates {
         let _ = writeln!(out, "- it may be a known bug: {}", escaped(bug));
@@ -565,14 +573,21 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
         }
     }
 
-    if let Some(command) = summary.command(first, folder).filter(|_| summary.is_searched) {
+    // After a merge, the command for any seed needs the shards' directories.
+    let any_seed = repeat::run_command(summary, group, folder).filter(|_| group.count > 1);
+    let needs_own = summary.is_searched && (any_seed.is_none() || summary.state == State::Merged);
+    if let Some(command) = summary.command(first, folder).filter(|_| needs_own) {
         let _ = writeln!(out, "- run its seed on your current build: {}", code(&command));
     }
-    if let Some(command) = repeat::run_command(summary, group, folder).filter(|_| group.count > 1) {
+    if let Some(command) = any_seed {
         let seeds = Vec::from_iter(group.seeds.iter().map(u64::to_string)).join(", ");
         let more =
             if group.count > group.seeds.len() as u64 { ", and more in `runs.jsonl`" } else { "" };
-        let _ = writeln!(out, "- its seeds are {seeds}{more}; repeat any as in {}", code(&command));
+        let _ = writeln!(
+            out,
+            "- its seeds are {seeds}{more}; to repeat one of them: {}",
+            code(&command)
+        );
     }
     if let Some(command) = repeat::debug_command(group, folder) {
         let _ = writeln!(out, "- stop just before its first symptom: {}", code(&command));
@@ -637,7 +652,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     if group.patterns.len() > 1 {
         out += "\n| what happened | runs like it | seed |\n|---|---|---|\n";
         for PatternSummary { count, first, .. } in group.patterns.iter().take(PATTERNS_MAX) {
-            let reason = escaped(&truncate(&first.reason, REASON_CHARS));
+            let reason = escaped(&truncate(&without_proof(&first.reason), REASON_CHARS));
             let _ = writeln!(out, "| {reason} | {count} | {} |", first.seed_text);
         }
         if group.patterns.len() > PATTERNS_MAX {

@@ -138,6 +138,9 @@ pub struct Summary {
     pub cells: Vec<CellSummary>,
     /// The number of cells without a decided run.
     pub cells_undecided: usize,
+    /// The built-in names or files of the systems under test.
+    #[serde(skip)]
+    pub system_names: BTreeSet<String>,
     /// Runs of each version of the system under test.
     pub systems: BTreeMap<String, SystemSummary>,
     /// The situations, `sometimes` assertions and log patterns exercised; null if no run recorded
@@ -447,6 +450,7 @@ impl Summary {
             undecided_groups,
             known_failures: KnownSummary::all(tally, &comparison.absent, now_unix_ms),
             cells_undecided: tally.cells_undecided(),
+            system_names: plan.cells.iter().map(|it| it.scenario.system.clone()).collect(),
             cells: (0..plan.cells.len()).map(|cell| names.cell(cell, tally)).collect(),
             systems: systems.collect(),
             exercised: tally.exercised.as_ref().map(Coverage::report),
