@@ -187,7 +187,9 @@ pub(crate) fn interpret(operation: &Operation, reply: &Reply) -> ReplyOutcome {
             }
             reply::of_error(*code, text)
         }
-        (f, other) => ReplyOutcome::Breach(format!("{other:?} in answer to a {f}")),
+        (f, other) => ReplyOutcome::Breach(format!(
+            "{other:?} in answer to a {f}: the wrapper or the library may have given it the result of another request"
+        )),
     }
 }
 

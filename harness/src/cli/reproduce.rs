@@ -270,7 +270,10 @@ fn print_translation(reproduction: &Reproduction, budget: Duration) {
         parts[0] = "operations are generated".into();
     }
     if !candidates.outages.is_empty() {
-        parts.push(format!("faults are guessed for {}", count(candidates.outages.len(), "outage")));
+        parts.push(format!(
+            "faults are guessed for {} in which the history records none",
+            count(candidates.outages.len(), "outage")
+        ));
     }
     if candidates.has_roles && candidates.nodes.len() > 1 {
         parts.push(candidates.leaders.source.summary().into());

@@ -52,7 +52,7 @@ const TERMS: &[(&str, &str, &str)] = &[
     ),
     (
         "watch-resumable",
-        "A watch does not start at its revision",
+        "A watch misses its first events",
         "the watch below begins with the first event from its start revision on, or is cancelled",
     ),
     ("watch-unique", "A watch repeats an event", "the watch below delivers that event once"),

@@ -114,7 +114,9 @@ impl Call<'_> {
 pub fn translate(recording: &Recording) -> Translation {
     let mut translation = Translation::default();
     let cluster = &Cluster::of(recording);
-    let mut events = recording.nemesis.iter().peekable();
+    // In whitewater's own histories, such an event keeps the line of a timeout whose reply came late.
+    let is_placeholder = |it: &&NemesisEvent| it.f == "timeout" && it.value.is_null();
+    let mut events = recording.nemesis.iter().filter(|it| !is_placeholder(it)).peekable();
 
     while let Some(request) = events.next() {
         if let (Some(id), Some(op)) = (request.value["id"].as_u64(), request.value["op"].as_str()) {

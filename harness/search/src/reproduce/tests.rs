@@ -73,6 +73,12 @@ fn kills_pauses_and_clocks_end_separately_and_the_rest_is_listed() {
 }
 
 #[test]
+fn the_placeholder_of_a_late_reply_is_no_fault() {
+    let kill = ("kill", ":one", r#"{"n1" :killed}"#);
+    assert_eq!(faults(&[kill, ("timeout", "nil", "nil")]), ["kill-one n1 1.. {}"]);
+}
+
+#[test]
 fn only_what_a_result_confirms_is_translated_silently() {
     let unknown = |f: &str| format!("nemesis operation {f:?}: unknown effect");
     let kill = ("kill", ":one", r#"{"n1" :killed}"#);

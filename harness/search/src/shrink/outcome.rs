@@ -133,7 +133,9 @@ impl Shrunk {
     pub fn seed_dependence(&self) -> Option<String> {
         let Rate { runs, failed } = self.trials.other_seeds?;
         let fix = match needed(self.trials.other_seeds) {
-            Some(needed) => format!("A fix must pass {needed} seeds."),
+            Some(needed) => {
+                format!("At that rate, it takes {needed} passing seeds to confirm a fix.")
+            }
             None => "It cannot show that another build is fixed: try a larger --budget.".to_owned(),
         };
 

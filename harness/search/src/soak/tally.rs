@@ -310,7 +310,7 @@ impl Tally {
                 }
                 if acceptance.entry.is_some() && has_unexplained_undecided(record) {
                     self.known_undecided += 1;
-                    let reason = "undecided in a run with a known failure".to_owned();
+                    let reason = "beside a known failure, this check could not decide; repeat the run to see why".to_owned();
                     let open = Record { reason, masked_reason: None, ..record.clone() };
                     add_to(&mut self.undecided, Undecided::of(record), &open);
                 }

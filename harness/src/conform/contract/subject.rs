@@ -183,7 +183,7 @@ impl<'a> Subject<'a> {
             TraceStart | TraceHead | TraceSeq | Unbuffered | HashOwn | TraceOff
                 if self.system.is_observed() =>
             {
-                "observers write the traces"
+                "its Raft events come from logs or state lines"
             }
             TraceStart | Unbuffered | HashOwn if !self.system.trace_events.is_empty() => {
                 "a partial trace"

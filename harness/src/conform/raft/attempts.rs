@@ -184,9 +184,11 @@ impl Attempts<'_> {
             Outcome::Violated => (Shown::Failed, Status::Fail, format!("reached: {evidence}")),
             Outcome::Stalled => (Shown::Stalled, Status::NotReached, evidence),
             Outcome::Avoided => (Shown::Avoided, Status::NotOffered, evidence),
-            Outcome::Held if verdict.verdict == Overall::Valid => {
-                (Shown::Held, Status::Pass, format!("reached and held: {evidence}"))
-            }
+            Outcome::Held if verdict.verdict == Overall::Valid => (
+                Shown::Held,
+                Status::Pass,
+                format!("it occurred, and every check held: {evidence}"),
+            ),
             Outcome::Held => {
                 let why = attempt.finding(CheckVerdict::Unknown).unwrap_or_default();
                 let detail = format!("no verdict, although {evidence}; {why}");

@@ -81,7 +81,9 @@ impl SequenceCoverage {
 
     pub fn headline(&self) -> String {
         let SequenceCoverage { covered, all, .. } = self;
-        format!("{covered} of {all} pairs of a request and a restart, change of leader or catch-up")
+        format!(
+            "{covered} of {all} sequences in which a kind of request is followed by a restart, a change of leader or a catch-up"
+        )
     }
 }
 

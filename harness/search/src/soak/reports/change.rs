@@ -100,7 +100,7 @@ impl ChangeFailure {
         }
     }
 
-    /// `5 runs: 2 to 0 in seeds; 4 to 0 in trials; equal findings on the base in 3`.
+    /// `5 runs: failed reruns: 4 on the new build, 0 on the base; equal findings on the base in 3`.
     pub fn evidence(&self) -> String {
         let findings = |count: usize, words| {
             (count > 0).then(|| format!("{} {words}", plural(count as u64, "finding")))
@@ -108,11 +108,12 @@ impl ChangeFailure {
         let open = |wanted| self.suspicions.iter().filter(|it| it.open == Some(wanted)).count();
         let matched = self.suspicions.iter().filter(|it| it.attribution == Attribution::InBase);
         let score = |Score { candidate, base }, words| {
-            (candidate > 0).then(|| format!("{candidate} to {base} in {words}"))
+            (candidate > 0)
+                .then(|| format!("{words}: {candidate} on the new build, {base} on the base"))
         };
         let parts = [
             score(self.seeds, "seeds that only one build fails"),
-            self.suspicions.first().and_then(|it| score(it.score, "reruns")),
+            self.suspicions.first().and_then(|it| score(it.score, "failed reruns")),
             findings(open(Open::NoRecurrence), "did not recur"),
             findings(open(Open::SharedPart), "on the base too in a part of the run"),
             findings(open(Open::Unexamined), "not examined")

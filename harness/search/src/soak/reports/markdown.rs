@@ -9,6 +9,7 @@ use cluster::host::shell::quoted;
 use cluster::manifest::Listing;
 use cluster::words::markdown::{code, escaped};
 use cluster::words::{shown, successes, truncate};
+use judge::CheckerChoice;
 use judge::triage::comparison::Status;
 use judge::triage::known::utc;
 use judge::unchecked_text;
@@ -32,6 +33,8 @@ const CELLS_MAX: usize = 100;
 /// The maximum number of messages listed for one signature, and their maximum length.
 const PATTERNS_MAX: usize = 8;
 const REASON_CHARS: usize = 300;
+/// Of more unchecked properties than this, only the names are listed.
+const DESCRIBED_MAX: usize = 4;
 
 /// Renders the report. `folder` is the soak's directory, as it should appear in commands.
 pub fn page(summary: &Summary, folder: &Path) -> String {
@@ -95,7 +98,9 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             };
             let until = match known.is_expired {
                 true => " (past)",
-                false if known.is_upstream() => "open upstream",
+                false if known.is_upstream() => {
+                    "no date: the system file lists it as a published bug"
+                }
                 false => "",
             };
             let _ = writeln!(
@@ -285,6 +290,11 @@ fn tested(summary: &Summary) -> String {
     );
     if let Some(text) = unchecked(summary) {
         let _ = writeln!(out, "- Not checked {}", escaped(&text));
+        if summary.unchecked_properties.len() <= DESCRIBED_MAX {
+            for name in &summary.unchecked_properties {
+                let _ = writeln!(out, "  - {}", escaped(&described_check(name)));
+            }
+        }
     }
     if let Some(seen) = summary.disruption {
         let _ = writeln!(out, "- Disruption: {}", escaped(&seen.summary()));
@@ -294,12 +304,34 @@ fn tested(summary: &Summary) -> String {
     }
     if let Some(faults) = summary.faults.as_ref().filter(|faults| !faults.is_empty()) {
         out += "\nA fault is effective if there is evidence that it acted, such as a dropped message.\n";
-        out += "\n| fault | injected | effective |\n|---|---|---|\n";
+        out += "\n| fault | injected | effective | what it does |\n|---|---|---|---|\n";
         for (kind, FaultTally { injected, effective }) in faults {
-            let _ = writeln!(out, "| {} | {injected} | {effective} |", escaped(kind));
+            let (name, what) = (escaped(kind), escaped(described_fault(kind)));
+            let _ = writeln!(out, "| {name} | {injected} | {effective} | {what} |");
         }
     }
     out
+}
+
+/// A check's name, with the question that it answers or the operations of its model.
+fn described_check(name: &str) -> String {
+    let model = CheckerChoice::all().find(|it| it.name() == name);
+    match (report::meaning::meaning(name), model) {
+        (Some(meaning), _) => format!("{name} ({})", meaning.question),
+        (None, Some(model)) => format!("{name} (the specification of: {})", model.summary()),
+        (None, None) => name.to_owned(),
+    }
+}
+
+fn described_fault(name: &str) -> &'static str {
+    let built_in = cluster::nemesis::by_name(name).filter(|it| it.group.is_some());
+    match built_in {
+        Some(kind) => kind.summary,
+        None if name.starts_with("action-") => {
+            "send an administrative request that the system file defines"
+        }
+        None => "",
+    }
 }
 
 /// The numbers of injected and effective faults.
@@ -545,7 +577,8 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
         _ => writeln!(out, " (settings: {})", escaped(&first.cell)),
     };
     if group.signature.is_some() {
-        let _ = writeln!(out, "- checks that its runs fail: {}", escaped(&group.checks.join(", ")));
+        let checks = Vec::from_iter(group.checks.iter().map(|it| described_check(it)));
+        let _ = writeln!(out, "- checks that its runs fail: {}", escaped(&checks.join("; ")));
     }
     for bug in &group.candidates {
         let _ = writeln!(out, "- it may be a known bug: {}", escaped(bug));
@@ -561,7 +594,11 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
         group.kept.as_ref().filter(|it| crate::pack::contents_of(&folder.join(it)).is_some());
     if let Some(kept) = packed {
         let command = format!("whitewater replay {} --trust-embedded", shell_path(folder, kept));
-        let _ = writeln!(out, "- replay it with the packed programs: {}", code(&command));
+        let _ = writeln!(
+            out,
+            "- replay it with the programs that were saved with it (`--trust-embedded` lets them run): {}",
+            code(&command)
+        );
         let listing = Listing::read(&folder.join(kept).join(Listing::PACKED)).unwrap_or_default();
         for (path, why) in listing.omitted().take(10) {
             let _ = writeln!(
@@ -574,7 +611,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     }
 
     // After a merge, the command for any seed needs the shards' directories.
-    let any_seed = repeat::run_command(summary, group, folder).filter(|_| group.count > 1);
+    let any_seed = repeat::run_command(summary, group, folder).filter(|_| group.count > 0);
     let needs_own = summary.is_searched && (any_seed.is_none() || summary.state == State::Merged);
     if let Some(command) = summary.command(first, folder).filter(|_| needs_own) {
         let _ = writeln!(out, "- run its seed on your current build: {}", code(&command));
@@ -583,11 +620,14 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
         let seeds = Vec::from_iter(group.seeds.iter().map(u64::to_string)).join(", ");
         let more =
             if group.count > group.seeds.len() as u64 { ", and more in `runs.jsonl`" } else { "" };
-        let _ = writeln!(
-            out,
-            "- its seeds are {seeds}{more}; to repeat one of them: {}",
-            code(&command)
-        );
+        let _ = match group.count {
+            1 => writeln!(out, "- to repeat its run: {}", code(&command)),
+            _ => writeln!(
+                out,
+                "- its seeds are {seeds}{more}; to repeat one of them: {}",
+                code(&command)
+            ),
+        };
     }
     if let Some(command) = repeat::debug_command(group, folder) {
         let _ = writeln!(out, "- stop just before its first symptom: {}", code(&command));

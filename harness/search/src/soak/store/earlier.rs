@@ -77,7 +77,11 @@ pub fn read(folders: &[PathBuf], plan: &Plan, caveats: &mut Vec<String>) -> Opti
     let of_search = all.baselines.iter().map(|it| &it.search ^ &search).min_by_key(BTreeSet::len);
     let of_search =
         of_search.into_iter().flatten().map(|it| format!("the heuristic or alarm {it}"));
-    let changed = Vec::from_iter(nearest.into_iter().flatten().chain(of_search));
+    let mut changed = Vec::from_iter(nearest.into_iter().flatten().chain(of_search));
+    // Another system brings its own defaults.
+    if changed.iter().any(|it| it == "system") {
+        changed.retain(|it| it == "system");
+    }
     if !changed.is_empty() {
         caveats.push(format!("{NOT_COMPARED} {}", changed.join(", ")));
     }
