@@ -543,7 +543,7 @@ mod tests {
         nodes.lose(2, 2).restart(2).leader(2, 2);
         let Outcome::Violation { events, .. } = judge(&nodes) else { panic!() };
         assert!(
-            events.iter().any(|event| event.what.contains("is missing in incarnation 1")),
+            events.iter().any(|event| event.what.contains("is missing after restart 1")),
             "{events:?}"
         );
         let mut nodes = committed();

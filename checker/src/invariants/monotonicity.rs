@@ -603,11 +603,11 @@ mod tests {
     fn the_durable_term_and_vote_survive_restarts() {
         assert_eq!(
             why(valid().restart_hard(1, 1, None)),
-            "n1 begins incarnation 1 in term 1, though term 2 was durable"
+            "n1 is in term 1 after restart 1, though term 2 was durable"
         );
         assert_eq!(
             why(valid().restart_hard(1, 2, None)),
-            "n1 begins incarnation 1 with its vote of term 2 for nobody, though its vote for n1 \
+            "n1 has its vote of term 2 for nobody after restart 1, though its vote for n1 \
              was durable"
         );
         assert!(why(valid().restart_hard(1, 2, Some(3))).contains("for n3, though"));

@@ -227,9 +227,7 @@ mod tests {
             |incarnation, term, commit, applied| ("n1", incarnation, false, term, commit, applied);
         assert_eq!(
             judge(&[at(0, 3, 9, 9), at(0, 3, 7, 9), at(0, 3, 8, 9)]),
-            [
-                "monotonicity: n1 (incarnation 0) says that its commit index is 8, after it had said 9"
-            ]
+            ["monotonicity: n1 says that its commit index is 8, after it had said 9"]
         );
         assert!(
             judge(&[at(0, 3, 9, 9), at(0, 2, 9, 9), at(0, 2, 9, 9)])[0].contains("its term is 2")

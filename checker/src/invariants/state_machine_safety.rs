@@ -384,9 +384,16 @@ fn two_entries(idx: u64, conflicts: &[Applied], cluster: &Cluster) -> Violation 
         is_new
     });
     let events: Vec<Witness> = events.into_iter().map(|(_, event)| event).collect();
-    let who: Vec<String> =
-        events.iter().map(|event| with_restart(&event.node, event.incarnation)).collect();
-    let why = format!("index {idx} was {participle} with different entries by {}", list(who));
+    let who = match &events[..] {
+        [one, two] if one.node != two.node && one.incarnation == 0 && two.incarnation == 0 => {
+            format!("both {} and {}", one.node, two.node)
+        }
+        _ => list(events.iter().map(|it| match it.incarnation {
+            0 => format!("{} (before any restart)", it.node),
+            _ => with_restart(&it.node, it.incarnation),
+        })),
+    };
+    let why = format!("index {idx} was {participle} with different entries by {who}");
     Violation::new(why, events, Focus::idx(idx)).of(anomaly::DIFFERENT_ENTRIES)
 }
 
@@ -445,18 +452,14 @@ mod tests {
     fn two_entries_at_an_index_are_named() {
         let mut nodes = valid();
         nodes.apply(2, 2, 9);
-        assert_eq!(
-            why(&nodes),
-            "index 2 was applied with different entries by n1 (incarnation 0) and n2 \
-             (incarnation 0)"
-        );
+        assert_eq!(why(&nodes), "index 2 was applied with different entries by both n1 and n2");
     }
 
     #[test]
     fn incarnations_of_one_node_must_agree() {
         let mut nodes = valid();
         nodes.restart(1).apply(1, 1, 6);
-        assert!(why(&nodes).contains("n1 (incarnation 0) and n1 (incarnation 1)"));
+        assert!(why(&nodes).contains("n1 (before any restart) and n1 (after restart 1)"));
     }
 
     #[test]

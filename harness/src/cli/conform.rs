@@ -195,7 +195,7 @@ fn print_costs(page: &mut Page, costs: &[Cost]) {
     }
 
     page.gap();
-    page.line(format!("{:52}{:>11}{:>11}", "Costs, as advice:", "this Raft", "built-in"));
+    page.line(format!("{:52}{:>11}{:>11}", "Costs (not pass or fail):", "this Raft", "built-in"));
     let shown = |value: Option<f64>| value.map_or("not seen".to_owned(), |it| format!("{it:.1}"));
     for Cost { title, system, reference, .. } in costs {
         page.line(format!("  {title:50}{:>11}{:>11}", shown(*system), shown(*reference)));

@@ -80,7 +80,7 @@ fn episodes_that_test_nothing_do_not_pass_unnoticed() {
     let misspelt = episode("write", "reply to write", "'raed'", "read");
     for (scenario, code, text) in [
         (missed.clone(), UNKNOWN, "no targeted test reached its point"),
-        (format!("{missed}{reached}"), VALID, "episodes that did not take place"),
+        (format!("{missed}{reached}"), VALID, "targeted tests that did not take place"),
         (misspelt, UNKNOWN, "`raed`"),
         (episode("write", "reply to write", "'kill-one'", "read"), UNKNOWN, "no concurrent step"),
         (episode("write", "reply to write", "'pause-one', 'kill-all'", "read"), UNKNOWN, "several"),

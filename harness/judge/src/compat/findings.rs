@@ -3,6 +3,7 @@
 //! Earlier releases wrote such verdicts. Recovery lets the rest of the crate treat them like
 //! current ones, which list each finding with its signature.
 
+use checker::invariants::with_restart;
 use cluster::host::crash_log;
 use results::Check;
 use results::evidence::{Evidence, Omitted, Record, Repeats};
@@ -99,10 +100,12 @@ fn of_record(check: &str, json: Json) -> Finding {
                 ..finding(traced, reason)
             }
         }
-        (UNEXPECTED_EXIT, None) => finding(
-            Signature::of_exit(&status, &log_tail),
-            format!("node {node} exited unexpectedly {ending}"),
-        ),
+        (UNEXPECTED_EXIT, None) => {
+            let restarts = json["incarnation"].as_u64().and_then(|it| it.try_into().ok());
+            let who = with_restart(&protocol::NodeId::new(&node), restarts.unwrap_or(0));
+            let reason = format!("node {who} exited unexpectedly {ending}");
+            finding(Signature::of_exit(&status, &log_tail), reason)
+        }
         (LOG_ALARMS, signature) => {
             let reason = format!("{node} logged: {text}");
             let aliases =

@@ -22,8 +22,10 @@ static REWORDINGS: LazyLock<Vec<Vec<[Template; 2]>>> =
 
 /// Whether a finding's reason contains `part`, in the wording of any release.
 pub fn reason_contains(reason: &str, part: &str) -> bool {
+    // One word, such as "restart", may have been quoted from a node's message before the current wording had it too.
+    let is_phrase = part.trim().contains(' ');
     let mut text = current_wording(reason);
-    if reason.contains(part) || text.contains(part) {
+    if is_phrase && (reason.contains(part) || text.contains(part)) {
         return true;
     }
 
@@ -175,5 +177,27 @@ mod tests {
             assert!(reason_contains(later, &quoted(2)) && !reason_contains(later, &quoted(0)));
         }
         assert!(!reason_contains(later, "(incarnation 0)"));
+    }
+
+    #[test]
+    fn a_word_that_only_the_current_wording_has_matches_nothing() {
+        let crash = "node n1 (after restart 2) exited unexpectedly 1.903 s into the run: panic";
+        assert!(!reason_contains(crash, "restart"));
+        assert!(reason_contains(&format!("{crash}: cannot restart"), "restart"));
+        assert!(reason_contains(crash, "after restart") && reason_contains(crash, "unexpectedly"));
+    }
+
+    #[test]
+    fn each_node_of_a_conflict_keeps_its_earlier_wording() {
+        for (now, earlier) in [
+            ("both n1 and n2", "n1 (incarnation 0) and n2 (incarnation 0)"),
+            (
+                "n1 (after restart 3), n2 (before any restart) and n3 (after restart 1)",
+                "n1 (incarnation 3), n2 (incarnation 0) and n3 (incarnation 1)",
+            ),
+        ] {
+            let sentence = |who| format!("index 2 was applied with different entries by {who}");
+            assert!(reason_contains(&sentence(now), &sentence(earlier)), "{now}");
+        }
     }
 }

@@ -109,7 +109,7 @@ pub fn headline(check: &str, reason: &str) -> String {
 /// What follows the proof in the reason of a stale read. The proof is a chain of orderings, which few readers need.
 pub fn after_proof(reason: &str) -> Option<&str> {
     let (_, rest) = reason.split_once("; no value was written twice")?;
-    reason.starts_with("Stale read").then_some(if rest.is_empty() { "." } else { rest })
+    reason.contains("Stale read").then_some(if rest.is_empty() { "." } else { rest })
 }
 
 /// A finding's reason, with one sentence in the place of a stale read's proof.
@@ -185,5 +185,18 @@ mod tests {
         ] {
             assert_eq!(headline(checker::message_stream::NAME, reason), expected);
         }
+    }
+
+    #[test]
+    fn only_the_proof_of_a_stale_read_is_left_out() {
+        let proof = "key 0: 1 is ordered before 0; no value was written twice";
+        for prefix in ["", "outside the system's promises (damage): "] {
+            let headline = format!("{prefix}Stale read on key 0: c5 read 0 after write 1.");
+            let short = without_proof(&format!("{headline} {proof}; try --init"));
+            assert_eq!(short, format!("{headline} {NOT_REWRITTEN}; try --init"));
+        }
+
+        let other = format!("Lost update on key 0. {proof}");
+        assert_eq!(without_proof(&other), other);
     }
 }

@@ -218,7 +218,10 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     out += "\n## Runs\n\n";
     if let Some(cpu_ms) = summary.cpu_ms {
         let cpu = Span(Duration::from_secs(cpu_ms.div_ceil(1_000)));
-        let _ = write!(out, "CPU time up to the last run, including the nodes: {cpu}.\n\n");
+        let _ = write!(
+            out,
+            "CPU time of whitewater and the nodes, until the last run ended: {cpu}.\n\n"
+        );
     }
     out +=
         "| settings | runs | violations | undecided | effective faults |\n|---|---|---|---|---|\n";
@@ -318,7 +321,9 @@ fn described_check(name: &str) -> String {
     let model = CheckerChoice::all().find(|it| it.name() == name);
     match (report::meaning::meaning(name), model) {
         (Some(meaning), _) => format!("{name} ({})", meaning.question),
-        (None, Some(model)) => format!("{name} (the specification of: {})", model.summary()),
+        (None, Some(model)) => {
+            format!("{name} (compares the history with a model: {})", model.summary())
+        }
         (None, None) => name.to_owned(),
     }
 }
@@ -328,7 +333,7 @@ fn described_fault(name: &str) -> &'static str {
     match built_in {
         Some(kind) => kind.summary,
         None if name.starts_with("action-") => {
-            "send an administrative request that the system file defines"
+            "an administrative action, which the system file defines"
         }
         None => "",
     }
@@ -578,7 +583,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     };
     if group.signature.is_some() {
         let checks = Vec::from_iter(group.checks.iter().map(|it| described_check(it)));
-        let _ = writeln!(out, "- checks that its runs fail: {}", escaped(&checks.join("; ")));
+        let _ = writeln!(out, "- violated checks: {}", escaped(&checks.join("; ")));
     }
     for bug in &group.candidates {
         let _ = writeln!(out, "- it may be a known bug: {}", escaped(bug));
