@@ -610,7 +610,9 @@ mod tests {
             "n1 has its vote of term 2 for nobody after restart 1, though its vote for n1 \
              was durable"
         );
-        assert!(why(valid().restart_hard(1, 2, Some(3))).contains("for n3, though"));
+        assert!(
+            why(valid().restart_hard(1, 2, Some(3))).contains("for n3 after restart 1, though")
+        );
     }
 
     #[test]
