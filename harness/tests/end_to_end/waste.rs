@@ -41,7 +41,7 @@ fn later_runs_omit_the_fault_of_a_frequent_failure() {
     assert!(damped.iter().any(|it| it["verdict"] == "valid"), "{runs:?}");
 
     let page = std::fs::read_to_string(scene.path("out/latest/summary.md")).unwrap();
-    assert!(page.contains(" omitted kill") && page.contains(" of 40, suppressed |"), "{page}");
+    assert!(page.contains("left out kill") && page.contains(" of 40, suppressed |"), "{page}");
     assert!(page.contains("to repeat one of them") && page.contains("--gdb --at "), "{page}");
 
     // Had a damped run failed, the log would have kept its origin.
