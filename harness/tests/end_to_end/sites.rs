@@ -80,7 +80,7 @@ pub static C: Server = Server {
     language: "c",
     compiler: "cc",
     file: "store.c",
-    functions: &["store_cas"],
+    functions: &["store_cas", "compare"],
     victim: CAS,
     built: OnceLock::new(),
 };
