@@ -46,7 +46,7 @@ pub struct Arguments {
     #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
     init: Option<String>,
     /// Minimum number of successful operations in a history file; with fewer, the verdict is
-    /// unknown.
+    /// unknown [default: 1].
     #[arg(long, value_name = "N")]
     min_ok: Option<u64>,
     /// Time and memory limit per path [default: the run's own, or 60s,4GiB; for logs, 24h].

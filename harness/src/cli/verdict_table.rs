@@ -6,7 +6,7 @@ use serde_json::Value as Json;
 
 use super::output::{BOLD, GREEN, RED, YELLOW};
 use super::text::{Page, plain};
-use super::verdict_text::{not_covered, nothing_succeeded, text_of, unchecked};
+use super::verdict_text::{not_covered, text_of, unchecked};
 
 /// The indent of a reason below its row.
 const REASON_AT: usize = 4;
@@ -83,7 +83,7 @@ fn reason(row: &Row<'_>) -> String {
         Overall::Unknown => CheckVerdict::Unknown,
         Overall::Valid => {
             let caveats = verdict.caveats().map(str::to_owned);
-            let limits = [nothing_succeeded(verdict), unchecked(verdict)].into_iter().flatten();
+            let limits = unchecked(verdict).into_iter();
             return limits
                 .chain(not_covered(verdict))
                 .chain(caveats)

@@ -296,20 +296,11 @@ fn valid(page: &mut Page, verdict: &RunVerdict) {
     if verdict.checks.iter().any(is_verified) {
         text += "; the independent verifier agrees";
     }
-    if let Some(warning) = nothing_succeeded(verdict) {
-        text += &format!("; {warning}");
-    }
     page.item(0, (GREEN, "valid"), TEXT_AT, &text);
     if let Some(text) = unchecked(verdict) {
         page.paragraph(TEXT_AT, &text);
     }
     not_covered(verdict).for_each(|limits| page.paragraph(TEXT_AT, &limits));
-}
-
-/// The warning for a valid history without a successful operation.
-pub fn nothing_succeeded(verdict: &RunVerdict) -> Option<String> {
-    let ok = verdict.stats.get("ok").and_then(Json::as_u64);
-    (ok == Some(0)).then(|| "nothing succeeded, so this shows nothing".to_owned())
 }
 
 /// The properties of the system's protocol that a verdict does not cover.
@@ -617,7 +608,7 @@ fn has_evidence(remedy: Remedy, verdict: &RunVerdict) -> bool {
         Remedy::Budget => false,
         // The machine's load does not affect virtual time.
         Remedy::QuietMachine => !verdict.stats.contains_key("digest"),
-        Remedy::MoreActivity => nothing_succeeded(verdict).is_none(),
+        Remedy::MoreActivity => verdict.stats.get("ok") != Some(&Json::from(0)),
         _ => true,
     }
 }

@@ -124,10 +124,10 @@ fn the_worst_verdict_gives_the_exit_code() {
 
 /// File name, content, exit code and expected message.
 const HOSTILE: &[(&str, &[u8], u8, &str)] = &[
-    ("empty.jsonl", b"", VALID, "this shows nothing"),
-    ("blank.jsonl", b"\n \n\t\r\n", VALID, "this shows nothing"),
-    ("bom.jsonl", b"\xef\xbb\xbf{\"process\":0,\"type\":\"invoke\",\"f\":\"write\"}", VALID, "1 operation"),
-    ("crlf.jsonl", b"{\"process\":0,\"type\":\"invoke\",\"f\":\"write\"}\r\n", VALID, "1 operation"),
+    ("empty.jsonl", b"", UNKNOWN, "this shows nothing"),
+    ("blank.jsonl", b"\n \n\t\r\n", UNKNOWN, "this shows nothing"),
+    ("bom.jsonl", b"\xef\xbb\xbf{\"process\":0,\"type\":\"invoke\",\"f\":\"write\"}", UNKNOWN, "none of 1 operations"),
+    ("crlf.jsonl", b"{\"process\":0,\"type\":\"invoke\",\"f\":\"write\"}\r\n", UNKNOWN, "none of 1 operations"),
     ("nul.jsonl", b"\0\0\n", USAGE, "nul.jsonl:1: this is not a text file"),
     ("bytes.jsonl", b"\n{\"process\":0,\"f\":\"\xff\"}\n", USAGE, "bytes.jsonl:2: not JSON: invalid unicode"),
     (

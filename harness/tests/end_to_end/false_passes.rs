@@ -80,7 +80,7 @@ fn unchecked_raft_properties_are_named() {
 
 #[test]
 #[ignore = "second tier"]
-fn a_row_of_the_table_says_when_nothing_succeeded() {
+fn a_history_in_which_nothing_succeeded_is_unknown() {
     let scene = Scene::new("empty-row");
     std::fs::create_dir(scene.path("histories")).unwrap();
     for outcome in ["ok", "info"] {
@@ -90,8 +90,9 @@ fn a_row_of_the_table_says_when_nothing_succeeded() {
             [event("invoke"), event(outcome)].join("\n"),
         );
     }
-    let done = scene.whitewater("check histories --model cas-register").expect(VALID);
-    assert_eq!(done.words().matches("nothing succeeded").count(), 1, "{done}");
+    let done = scene.whitewater("check histories --model cas-register").expect(UNKNOWN);
+    assert!(done.words().contains("nothing succeeded"), "{done}");
+    scene.whitewater("check histories --model cas-register --min-ok 0").expect(VALID);
 }
 
 #[test]

@@ -396,10 +396,11 @@ fn conclude(rules: &HistoryRules, judged: HistoryJudged, watch: &Watch) -> Histo
     if let Some(min_ok) = rules.min_ok.filter(|min_ok| ok < *min_ok) {
         let reason = format!("{ok} operations succeeded, fewer than the {min_ok} of --min-ok");
         checks.push(Check::new("activity", CheckVerdict::Unknown, reason).into());
-    } else if ok == 0 && invoked > 0 && checks[0].verdict == CheckVerdict::Valid {
-        let reason = &checks[0].reason;
-        checks[0].reason =
-            format!("nothing succeeded, so this shows nothing: none of {invoked} is ok; {reason}");
+    } else if ok == 0 && rules.min_ok.is_none() && checks[0].verdict == CheckVerdict::Valid {
+        // Every model allows such a history.
+        let reason =
+            format!("nothing succeeded, so this shows nothing: none of {invoked} operations is ok");
+        checks.push(Check::new("activity", CheckVerdict::Unknown, reason).into());
     }
     if tally.is_truncated {
         let reason = "the compressed file is truncated: only its readable prefix was checked";

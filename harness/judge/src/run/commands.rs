@@ -49,7 +49,7 @@ impl HistoryRules {
                 .map_err(|why| format!("`commands.history.init` is {why}"))?,
             level: parsed(history.consistency.as_ref())?
                 .map(|level| Requirement::default().or(level)),
-            min_ok: Some(1),
+            min_ok: None,
         })
     }
 }
