@@ -12,7 +12,6 @@ mod rejections;
 mod service;
 mod start;
 mod states;
-mod uncaught_error;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
@@ -31,14 +30,13 @@ pub use quirks::Quirks;
 pub use quorum::Quorum;
 pub use rejections::REJECTIONS;
 pub use service::{
-    Absences, BlindSpot, LivenessFailure, NodeAnswers, Outcomes, Periods, Response, Responses,
-    Service, Unhealthy,
+    Absences, BlindSpot, LivenessFailure, NodeAnswers, Outcomes, Periods, RefusingNode, Response,
+    Responses, Service, Unhealthy,
 };
 pub use start::{OMITTED, Start, suggests_secret};
 pub use states::{
     ActionResults, DifferingField, Divergence, FinalState, StateResults, Unrestored, record_attempt,
 };
-pub use uncaught_error::UncaughtError;
 
 /// The error in the history for a command that was killed so that an `eventually_` command
 /// could run, or because it is an entrypoint.
@@ -256,9 +254,15 @@ pub struct Internal {
     /// Whether JVMs may get sites, and are asked for thread dumps; see [`Quirks`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub examines_jvms: bool,
-    /// The errors of a JVM that are violations if they end a thread. Empty in old runs.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub forbidden_errors: Vec<UncaughtError>,
+    /// The system file's `allow_uncaught`.
+    #[serde(default)]
+    pub allow_uncaught: Vec<String>,
+    /// By node: the messages of its crashes. The rules for exits have judged them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub crash_messages: BTreeMap<NodeId, Vec<String>>,
+    /// By node: the parts of its log that follow a stop signal.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub shutdowns: BTreeMap<NodeId, Vec<Shutdown>>,
     /// The length of each log before its JVM was asked for a thread dump.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub log_bytes_before_dump: BTreeMap<NodeId, u64>,
@@ -331,6 +335,7 @@ impl Manifest {
     /// As for [`RunManifest::read`].
     pub fn read(path: &Path) -> Result<Manifest, Error> {
         let mut public = RunManifest::read(path)?;
+        migrate_forbidden_errors(&mut public.unknown);
         let internal =
             Internal::deserialize(std::mem::take(&mut public.unknown)).map_err(|error| {
                 let source = std::io::Error::other(format!("not a run file: {error}"));
@@ -349,6 +354,18 @@ impl Manifest {
         all.unknown = unknown;
         all.write(path)
     }
+}
+
+/// Version 0.1.4 stored which of two errors of a JVM the system file did not allow.
+fn migrate_forbidden_errors(fields: &mut Map<String, Json>) {
+    if !fields.contains_key("examines_jvms") || fields.contains_key("allow_uncaught") {
+        return;
+    }
+    let forbidden = fields.remove("forbidden_errors").unwrap_or_default();
+    let is_forbidden =
+        |name: &str| forbidden.as_array().is_some_and(|it| it.contains(&name.into()));
+    let allowed = ["AssertionError", "OutOfMemoryError"].into_iter().filter(|it| !is_forbidden(it));
+    fields.insert("allow_uncaught".to_owned(), allowed.collect());
 }
 
 impl Deref for Manifest {
@@ -397,7 +414,23 @@ pub struct ChildCrash {
     pub crash: Crash,
     /// Why it is no finding.
     pub excuse: Option<String>,
+    /// Whether that excuse is only a lack of evidence against the server.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_undecided: bool,
     pub log_tail: Vec<String>,
+}
+
+/// The output of a node from its stop signal to its next start, as offsets in its log.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Shutdown {
+    pub from: u64,
+    pub to: Option<u64>,
+}
+
+impl Shutdown {
+    pub fn covers(self, offset: u64) -> bool {
+        self.from <= offset && self.to.is_none_or(|to| offset < to)
+    }
 }
 
 /// Similar outputs of successful reads, which may be values or error texts.

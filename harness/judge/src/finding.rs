@@ -209,6 +209,16 @@ pub struct Findings {
 }
 
 impl Findings {
+    /// The result of their check, which may have an `undecided` part. No known failure accepts that.
+    pub fn conclude(mut self, check: &str, undecided: Option<Check>) -> Checked {
+        if let Some(undecided) = &undecided {
+            let rest = format!("an undecided symptom ({})", undecided.reason);
+            self.examined = self.examined.and(Examined::Partial { rest });
+        }
+        let otherwise = undecided.unwrap_or_else(|| Check::new(check, CheckVerdict::Valid, ""));
+        self.violated().unwrap_or_else(|| otherwise.into())
+    }
+
     /// The findings of a stored check; `None` unless it is violated, and this version made it.
     pub fn of(check: &Check) -> Option<Findings> {
         let examined = Examined::of(check).filter(|_| check.verdict == CheckVerdict::Violation)?;

@@ -53,6 +53,7 @@ pub use run::progress::wait::{ELECTIONS_MIN, OP_TIMEOUTS_MIN};
 pub use run::regression::REGRESSION;
 pub use run::replicas::REPLICAS;
 pub use run::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
+pub use run::suspicions::{suspicion, suspicions};
 pub use run::traces::{keep_unchecked, unchecked_in, unchecked_text};
 pub use run::{EXCEPTIONS, OK_UNDER_FAULTS, run_dir};
 pub use watch::{Watch, interrupt, is_out_of_budget};
@@ -83,7 +84,7 @@ pub struct HistoryRules {
     pub model: Option<CheckerChoice>,
     /// The initial state; `None` selects the model's default.
     pub init: Option<Init>,
-    /// A history with fewer successful operations is vacuous.
+    /// A history with fewer successful operations is vacuous. `None` requires one.
     pub min_ok: Option<u64>,
     /// The isolation level of transactions; `None` selects strict serializability.
     pub level: Option<Requirement>,

@@ -13,7 +13,8 @@ use cluster::manifest::Manifest;
 use cluster::nemesis::schedule::stage;
 use judge::causes::{causes, every_cause};
 use judge::finding::Finding;
-use judge::signature::Signature;
+use judge::signature::{START, Signature};
+use judge::triage::finding::StoredFinding;
 use judge::triage::known::Known;
 use judge::triage::recurrence::{Presence, Recurrence};
 use judge::triage::statistics::Rate;
@@ -141,9 +142,8 @@ impl Variations {
                     is_kept |= !violated.is_empty()
                         && results.examples.entry(violated).or_insert(path.to_owned()) == path;
                 }
-                RunResult::NeverServed(why) | RunResult::Unsupported(why) => {
-                    results.undecide(exit_code::USAGE, why.clone());
-                }
+                RunResult::NeverServed(why) => results.never_served(why),
+                RunResult::Unsupported(why) => results.undecide(exit_code::USAGE, why.clone()),
             }
             if !is_kept {
                 let _ = std::fs::remove_dir_all(path);
@@ -236,6 +236,10 @@ pub struct VariationResults {
     pub undecided: u32,
     /// The reason of the worst undecided run.
     pub undecided_because: Option<String>,
+    /// The first sign of a bug in an undecided run that no known failure accepts. A fix may have
+    /// turned the failure into that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub suspicion: Option<String>,
     /// A run directory for each set of violated checks.
     pub examples: BTreeMap<String, PathBuf>,
     #[serde(skip)]
@@ -274,6 +278,7 @@ impl VariationResults {
             rejected.retain(|it| distinct.contains(it));
         }
 
+        judge::suspicions(verdict).iter().for_each(|it| self.suspect(it));
         if let Trial::NoEvidence(doubt) = &trial {
             let Problem { code, reason } = Problem::of(doubt, verdict);
             self.undecide(code, reason);
@@ -296,6 +301,19 @@ impl VariationResults {
         }
         self.unexpected.extend(rejected);
         is_first
+    }
+
+    pub fn never_served(&mut self, why: &str) {
+        self.suspect(&judge::suspicion(START, None, why));
+        self.undecide(exit_code::USAGE, why.to_owned());
+    }
+
+    fn suspect(&mut self, suspicion: &StoredFinding) {
+        if !self.known.identify(suspicion, "").is_known() {
+            let (signature, reason) = (&suspicion.signature, suspicion.shown_reason());
+            self.suspicion
+                .get_or_insert(format!("a run may have shown a bug, `{signature}`: {reason}"));
+        }
     }
 
     /// Whether the failure is gone, given its earlier rate.
@@ -323,9 +341,9 @@ impl VariationResults {
         match (presence, self.worst_undecided) {
             (Presence::Present, _) => exit_code::VIOLATION,
             (_, exit_code::HARNESS_FAILURE) => exit_code::HARNESS_FAILURE,
-            (Presence::Gone, _) => exit_code::VALID,
+            (Presence::Gone, _) if self.suspicion.is_none() => exit_code::VALID,
             (Presence::Undecided, exit_code::USAGE) => exit_code::USAGE,
-            (Presence::Undecided, _) => exit_code::UNKNOWN,
+            (Presence::Gone | Presence::Undecided, _) => exit_code::UNKNOWN,
         }
     }
 
@@ -405,5 +423,13 @@ mod tests {
         assert_eq!(code(&[("a", Valid)]), (exit_code::UNKNOWN, 0));
         assert_eq!(code(&[("a", Violation)]), (exit_code::VIOLATION, 1));
         assert_eq!(code(&[("b", Violation)]), (exit_code::VIOLATION, 0));
+    }
+
+    #[test]
+    fn a_failure_is_not_gone_if_a_start_fails_in_its_place() {
+        let mut results = VariationResults::default();
+        assert_eq!(results.exit_code_for(Presence::Gone), exit_code::VALID);
+        results.never_served("node n2 ended (SIGSEGV) before it ever served");
+        assert_eq!(results.exit_code_for(Presence::Gone), exit_code::UNKNOWN);
     }
 }

@@ -318,10 +318,11 @@ fn measure_rate(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
         let turn = rows.len() + 1;
         let verdict = match judged(&finished) {
             Ok(verdict) => verdict,
-            // Nodes may fail to start on a busy machine. The other replays still count.
+            // The other replays still count, but a start that fails may be a bug too.
             Err(why) => {
+                worst = exit_code::worst(worst, exit_code::UNKNOWN);
                 if *format == Format::Text {
-                    output::print_step(&format!("{turn} of {times}: does not count: {why}"));
+                    output::print_step(&format!("{turn} of {times}: never served: {why}"));
                 }
                 rows.push(json!({ "run": finished.run_dir.id(), "never_served": why }));
                 never_served = why;

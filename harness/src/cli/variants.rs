@@ -265,6 +265,9 @@ fn print(
         let count = plural(results.undecided.into(), "rerun");
         page.item(0, (YELLOW, "undecided"), TEXT_AT, &format!("{count}, for example {why}"));
     }
+    if let Some(suspicion) = &results.suspicion {
+        page.item(0, (YELLOW, "suspect"), TEXT_AT, suspicion);
+    }
     for (checks, path) in &results.examples {
         page.item(0, (BOLD, "run"), TEXT_AT, &format!("{} ({checks})", shown(path)));
     }

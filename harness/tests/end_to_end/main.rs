@@ -39,6 +39,7 @@ mod ended_early;
 mod episodes;
 mod etcd_reports;
 #[cfg(target_arch = "x86_64")]
+mod excuses;
 mod exec;
 mod false_passes;
 mod findings;

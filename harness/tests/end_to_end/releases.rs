@@ -5,28 +5,18 @@ use results::exit_code::VALID;
 
 use crate::scene::{Scene, read_json};
 
-/// For each version of the schedule, the hashes of runs in protocol lockstep, under the tracer, and
-/// with traced TCP. Never change a hash: raise `SCHEDULE`, and add a row.
-const SCHEDULES: [&[&str]; SCHEDULE as usize] = [
-    &["cfedacb93d678b78", "c7ca7a30da5d96e7"],
-    &["e3a829f855fb02bc", "c7ca7a30da5d96e7"],
-    &["e3a829f855fb02bc", "c7ca7a30da5d96e7"],
-    &["e3a829f855fb02bc", "c7ca7a30da5d96e7", "c4f1fac635c4a7f4"],
-    &["e3a829f855fb02bc", "c7ca7a30da5d96e7", "c4f1fac635c4a7f4"],
-    &["e3a829f855fb02bc", "c7ca7a30da5d96e7", "c4f1fac635c4a7f4"],
-    &["e3a829f855fb02bc", "c7ca7a30da5d96e7", "c4f1fac635c4a7f4"],
-    &["e3a829f855fb02bc", "c7ca7a30da5d96e7", "c4f1fac635c4a7f4"],
-    &["e3a829f855fb02bc", "c7ca7a30da5d96e7", "db9beed401053068"],
-    &["e3a829f855fb02bc", "c7ca7a30da5d96e7", "db9beed401053068"],
-    &["e3a829f855fb02bc", "c7ca7a30da5d96e7", "db9beed401053068"],
-    &["e3a829f855fb02bc", "c7ca7a30da5d96e7", "db9beed401053068"],
-    &["e3a829f855fb02bc", "c7ca7a30da5d96e7", "db9beed401053068"],
-    &["e3a829f855fb02bc", "c7ca7a30da5d96e7", "db9beed401053068"],
-];
+/// A version of the schedule, and the hashes of its runs in protocol lockstep, under the tracer, and
+/// with traced TCP. Change a hash only together with that version.
+const HASHES: (u32, [&str; 3]) = (15, ["e3a829f855fb02bc", "c7ca7a30da5d96e7", "db9beed401053068"]);
 
 fn assert_unchanged(column: usize, record: &str) {
     let hash = format!("{:.16}", blake3::hash(record.as_bytes()).to_hex().as_str());
-    assert_eq!(hash, SCHEDULES.last().unwrap()[column], "seeds give other runs: raise `SCHEDULE`");
+    let (schedule, hashes) = HASHES;
+    assert_eq!(
+        (SCHEDULE, &*hash),
+        (schedule, hashes[column]),
+        "seeds give other runs: raise `SCHEDULE`"
+    );
 }
 
 #[test]

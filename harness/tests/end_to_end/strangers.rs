@@ -206,7 +206,7 @@ fn the_crash_of_a_child_is_a_finding_only_in_the_products_own_code() {
         ("exits", VIOLATION, "crash: SIGSEGV in in_own_code"),
         ("aborts", VIOLATION, "crash: SIGABRT in crash_a_child"),
         ("signalled", VALID, "another process sent the signal"),
-        ("foreign", VALID, "died of SIGSEGV, which is no finding"),
+        ("foreign", UNKNOWN, "died of SIGSEGV, but it is not known to run the server's own code"),
     ] {
         let done = scene.whitewater(&format!("{RUN}=forks+{traits}")).expect(code);
         assert!(done.words().contains(text), "{done}");

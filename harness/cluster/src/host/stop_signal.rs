@@ -2,8 +2,13 @@
 
 use std::str::FromStr;
 
-use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2};
+use nix::sys::signal::Signal::{
+    self, SIGHUP, SIGINT, SIGKILL, SIGPIPE, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2,
+};
 use serde::{Deserialize, Serialize};
+
+use super::crash_log::signal_of;
+use super::guardian::ExitStatus;
 
 const ALLOWED: [Signal; 6] = [SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR2];
 
@@ -19,6 +24,13 @@ impl StopSignal {
     pub fn signal(self) -> Signal {
         self.0.and_then(|number| number.try_into().ok()).unwrap_or(SIGTERM)
     }
+}
+
+/// Whether the stop signal explains an exit status. SIGKILL ends the grace period, and SIGPIPE
+/// follows if the reader of a pipeline stops first.
+pub fn is_orderly(status: ExitStatus) -> bool {
+    let mut signals = ALLOWED.into_iter().chain([SIGKILL, SIGPIPE]);
+    status == ExitStatus::Code { code: 0 } || signals.any(|it| it as i32 == signal_of(status))
 }
 
 impl FromStr for StopSignal {

@@ -97,10 +97,15 @@ impl super::Manifest {
 
     /// Whether an outage is no hang: some nodes refuse requests, although a quorum still answers.
     pub fn is_refusing(&self) -> bool {
+        !self.refusing().is_empty() && self.does_quorum_answer()
+    }
+
+    /// Whether the nodes that are neither silent nor down make a quorum.
+    pub fn does_quorum_answer(&self) -> bool {
         let silent = self.silences().filter(|it| it.kind.is_none()).map(|it| &it.node);
         let absent =
             Vec::from_iter(silent.chain(self.internal.service.iter().flat_map(|it| &it.down)));
-        !self.refusing().is_empty() && self.internal.quorum.iter().any(|it| !it.is_lost(&absent))
+        self.internal.quorum.iter().any(|it| !it.is_lost(&absent))
     }
 
     /// The caveat for timeouts that no finding mentions.

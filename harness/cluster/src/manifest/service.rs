@@ -47,6 +47,8 @@ pub struct Service {
     /// informative.
     #[serde(skip_serializing_if = "NodeAnswers::is_empty")]
     pub nodes: NodeAnswers,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub refusing: Vec<RefusingNode>,
     /// The reasons why a successful command may not have been served by a node.
     pub blind_spots: BTreeSet<BlindSpot>,
     /// The operations in the history that the commands wrote, by kind.
@@ -56,6 +58,16 @@ pub struct Service {
     /// panic.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub client_log_bytes: Option<u64>,
+}
+
+/// A node that served before, and refused until the end, while several others served.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RefusingNode {
+    pub node: NodeId,
+    /// Whether it refused writes, or reads.
+    pub are_writes: bool,
+    /// Its refusals in a row since the last heal.
+    pub count: u64,
 }
 
 /// The running nodes whose ports or health checks do not show a recovery.

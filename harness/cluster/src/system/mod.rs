@@ -235,9 +235,10 @@ pub struct System {
     /// Strings whose appearance in a node's log is a violation.
     #[serde(default)]
     pub alarms: Vec<String>,
-    /// The errors of a JVM that may end a thread without a violation.
+    /// Parts of the messages of errors that a node may survive without a finding, such as the class
+    /// of an exception that ends a thread.
     #[serde(default)]
-    pub allow_uncaught: Vec<crate::manifest::UncaughtError>,
+    pub allow_uncaught: Vec<String>,
     /// Open upstream bugs.
     #[serde(default)]
     pub known_bug: Vec<KnownBug>,

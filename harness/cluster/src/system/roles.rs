@@ -373,8 +373,12 @@ impl System {
             }
         }
 
-        if self.transient_errors.iter().any(|error| error.trim().is_empty()) {
-            return Err("`transient_errors` has a blank string, which every log has".to_owned());
+        for (key, errors) in
+            [("transient_errors", &self.transient_errors), ("allow_uncaught", &self.allow_uncaught)]
+        {
+            if errors.iter().any(|error| error.trim().is_empty()) {
+                return Err(format!("`{key}` has a blank string, which every log has"));
+            }
         }
         if !self.transient_errors.is_empty() && !self.model.durable {
             return Err("`transient_errors` restarts nodes, so it needs `model.durable`".to_owned());
@@ -450,6 +454,7 @@ mod tests {
             ("init = \"initdb\"", "x.toml:3:8: expected a command"),
             ("[files]\n\"data/a\" = \"\"\n\"{data_dir}/a\" = \"\"", "are the same file"),
             ("transient_errors = [\"\"]", "blank string"),
+            ("allow_uncaught = [\" \"]", "blank string"),
             ("init = [[]]", "empty command"),
             ("[processes.main]\ncommand = [\"x\"]", "reserved"),
             ("[processes.a]\ncommand = []", "is empty"),

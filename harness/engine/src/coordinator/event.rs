@@ -375,6 +375,8 @@ pub enum Note {
     Unfired(String),
     /// The point, a rival or the aftermath of some episode did not take place.
     PartialEpisodes,
+    /// These nodes are about to get their stop signal.
+    Shutdown(Vec<NodeId>),
     /// A fault on the leader was due, and nothing had named a leader.
     GuessedLeader,
     /// A fault has left out the node that stops faults.
@@ -471,6 +473,7 @@ pub struct Recovery {
     pub were_all_running: bool,
     /// The nodes' answers to clients. Answers to test commands are in [`Note::Service`].
     pub answers: NodeAnswers,
+    pub refusing: Vec<cluster::manifest::RefusingNode>,
     pub absences: Box<Absences>,
 }
 

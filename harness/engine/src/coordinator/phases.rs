@@ -509,6 +509,7 @@ impl Coordinator {
         self.clients.cancel_queued();
         self.faults.end_all(now, out);
         let signal = if orderly { NodeSignal::Terminate } else { NodeSignal::Kill };
+        out.push(Action::Note(Note::Shutdown(self.nodes.ids.clone())));
         self.nodes.stop_all(signal, out);
         let wait = if orderly { limits::ORDERLY_STOP } else { limits::KILL_TIMEOUT };
         Phase::Stopping { until: now.saturating_add(nanos(wait)), killing: !orderly }

@@ -3,9 +3,10 @@
 use std::io::{self, Write as _};
 use std::path::Path;
 
+use cluster::host::crash_log;
 use cluster::host::guardian::ExitStatus;
 use nix::errno::Errno;
-use nix::sys::resource::{Resource, getrlimit};
+use nix::sys::resource::{RLIM_INFINITY, Resource, getrlimit};
 use nix::sys::signal::{SigHandler, Signal, signal};
 
 use crate::driver::limits;
@@ -38,6 +39,11 @@ pub fn fail_writes_beyond_size_limit() {
 /// because the writer may have ignored EFBIG.
 pub fn is_at_size_limit(bytes: u64) -> bool {
     getrlimit(Resource::RLIMIT_FSIZE).is_ok_and(|(limit, _)| bytes >= limit)
+}
+
+/// Whether the host has a `ulimit -f`. Without one, only a node itself can have set a limit.
+fn has_size_limit() -> bool {
+    is_at_size_limit(RLIM_INFINITY - 1)
 }
 
 /// Whether the file system of this directory is almost full; `false` if unknown.
@@ -74,7 +80,8 @@ pub fn explain(error: &results::Error) -> String {
 pub fn lack_of_space(error: &str) -> Option<Errno> {
     // glibc and musl word EDQUOT differently.
     let error = error.replace("Disk quota", "Quota");
-    [Errno::EFBIG, Errno::ENOSPC, Errno::EDQUOT].into_iter().find(|it| error.contains(it.desc()))
+    let too_large = has_size_limit().then_some(Errno::EFBIG);
+    too_large.into_iter().chain([Errno::ENOSPC, Errno::EDQUOT]).find(|it| error.contains(it.desc()))
 }
 
 /// Why this directory is unwritable, ignoring permissions.
@@ -98,28 +105,38 @@ pub fn problem_above(path: &Path) -> Option<String> {
 /// A storage problem in `places`, or a file of whitewater's that is missing, which may explain a
 /// node's unexpected exit.
 pub fn excuse(places: &[&Path], status: ExitStatus, log_tail: &[String]) -> Option<String> {
+    let is_too_large = crash_log::signal_of(status) == Signal::SIGXFSZ as i32;
+    if is_too_large && has_size_limit() {
+        return Some(format!("{FILE_SIZE_LIMIT}: {}", Errno::EFBIG.desc()));
+    }
+
+    // A node's words are evidence only if it chose to exit. Of a crash, only its message counts.
+    if crash_log::is_memory_fault(status, log_tail, false) {
+        return places.iter().find_map(|place| problem(place));
+    }
     if log_tail.iter().any(|it| tracer::jvm::misses_helper(it)) {
         return Some(
             "its class loader cannot load the rewritten classes; set `jvm_sites = false`".into(),
         );
     }
+    let last_words = match crash_log::has_crashed(status, log_tail) {
+        true => Vec::from_iter(crash_log::cause(log_tail)),
+        false => log_tail.to_vec(),
+    };
 
+    // A node that exited on ENOSPC may have freed space during its shutdown.
+    let in_log = || last_words.iter().rev().find_map(|line| explain_line(line));
+    places.iter().find_map(|place| problem(place)).or_else(in_log)
+}
+
+/// The lack of space that a line of a node's log reports, if the host can have had it.
+fn explain_line(line: &str) -> Option<String> {
     // Some runtimes catch the signal, print its name and exit.
-    let names_signal = |line: &String| line.contains("SIGXFSZ");
-    if matches!(status, ExitStatus::Signal { signal, .. } if signal == Signal::SIGXFSZ as i32)
-        || log_tail.iter().any(names_signal)
-    {
+    if line.contains("SIGXFSZ") && has_size_limit() {
         return Some(format!("{FILE_SIZE_LIMIT}: {}", Errno::EFBIG.desc()));
     }
-    // A node that exited on ENOSPC may have freed space during shutdown.
-    let in_log = || {
-        log_tail.iter().rev().find_map(|line| {
-            let (_, cause) =
-                STORAGE_ERRORS[..4].iter().find(|(errno, _)| line.contains(errno.desc()))?;
-            Some(format!("{cause}, by its log: {line}"))
-        })
-    };
-    places.iter().find_map(|place| problem(place)).or_else(in_log)
+    let cause = trouble(&lack_of_space(line)?.into())?;
+    Some(format!("{cause}, by its log: {line}"))
 }
 
 #[cfg(test)]
@@ -151,12 +168,31 @@ mod tests {
         let full = excuse(ended, "wal: No space left on device (os error 28)").unwrap();
         assert!(full.starts_with("the disk is full, by its log: wal"), "{full}");
         let limited = ExitStatus::Signal { signal: Signal::SIGXFSZ as i32, core: true };
-        assert!(excuse(limited, "").unwrap().contains("ulimit"));
-        assert!(excuse(ended, "SIGXFSZ: file size limit exceeded").unwrap().contains("ulimit"));
+        for (status, line) in [(limited, ""), (ended, "SIGXFSZ"), (ended, "File too large")] {
+            assert_eq!(excuse(status, line).is_some(), has_size_limit(), "{line}");
+        }
         let gone = dir.path().join("gone");
         let problem = problem(&gone).unwrap();
         assert!(problem.contains("removed"), "{problem}");
         // Any directory that the node writes to may be the cause.
         assert_eq!(super::excuse(&[dir.path(), &gone], ended, &[]), Some(problem));
+    }
+
+    #[test]
+    fn a_line_of_the_log_excuses_no_crash_that_has_another_cause() {
+        let dir = tempfile::tempdir().unwrap();
+        let is_excused =
+            |status, log: &str| excuse(&[dir.path()], status, &crash_log::excerpt(log)).is_some();
+        let signal = |it: Signal| ExitStatus::Signal { signal: it as i32, core: true };
+        let (full, panicked) = ("upload: No space left on device", ExitStatus::Code { code: 101 });
+
+        assert!(!is_excused(signal(Signal::SIGSEGV), full));
+        assert!(!is_excused(
+            signal(Signal::SIGABRT),
+            &format!("{full}\na: a.c:3: f: Assertion `n' failed.")
+        ));
+        assert!(!is_excused(ExitStatus::Code { code: 1 }, "/etc/a.pid: Read-only file system"));
+        assert!(!is_excused(panicked, &format!("{full}\nthread 'a' panicked at a.rs:1:2:\ngap")));
+        assert!(is_excused(panicked, &format!("thread 'a' panicked at a.rs:1:2:\n{full}")));
     }
 }

@@ -1,5 +1,7 @@
-//! `log-alarms`: no node logs a line that the system file forbids, such as a panic, or reports a
-//! data race, or loses a thread of its JVM to a fatal error. The same scan finds the uncaught exceptions that nodes survived.
+//! `log-alarms`: no node logs a line that the system file forbids, reports a data race, or survives an
+//! uncaught error, such as the panic of a thread. The same scan lists the exceptions that nodes caught.
+
+mod excuses;
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -7,8 +9,8 @@ use std::fs::File;
 use std::hash::BuildHasher as _;
 use std::io::{BufRead as _, BufReader, Read as _};
 
-use cluster::host::crash_log::{self, Race, java};
-use cluster::manifest::{Manifest, UncaughtError};
+use cluster::host::crash_log::{self, Race, Uncaught, UncaughtReader, java};
+use cluster::manifest::Manifest;
 use cluster::system::test_commands::ENTRYPOINT;
 use protocol::NodeId;
 use results::assertions::CLIENT_PROGRAM;
@@ -19,10 +21,11 @@ use rustc_hash::{FxBuildHasher, FxHashMap};
 use serde::Serialize;
 use serde_json::json;
 
+use self::excuses::Excuses;
 use super::integrity::FileDamage;
 use super::run_checks::LOG_ALARMS;
 use crate::finding::{Checked, Examined, Finding, Findings};
-use crate::signature::Signature;
+use crate::signature::{Signature, detail};
 
 /// Longer lines are read in chunks of this many bytes.
 const LINE_MAX: u64 = 64 << 10;
@@ -67,6 +70,17 @@ struct Alarm {
 }
 
 impl Alarm {
+    /// The result of the check, if this report is all that it found.
+    fn undecided(&self) -> Check {
+        let Alarm { node, line, text, signature, .. } = self;
+        let reason = format!("{node} logged in line {line} what may be a bug: {text}");
+        let mut check = Check::new(LOG_ALARMS, CheckVerdict::Unknown, reason).with_advice(
+            "If it is harmless, put a part of that message into `allow_uncaught`. To fail on it, put it into `alarms`.",
+        );
+        check.add_evidence(|it| it.circumstance = Some(signature.cause().to_owned()));
+        check
+    }
+
     /// The first alarm of a run also counts the `others`.
     fn finding(&self, others: Option<usize>) -> Finding {
         let Alarm { node, line, text, .. } = self;
@@ -101,8 +115,12 @@ struct Collector {
     seen: FxHashMap<u64, Signature>,
     /// The latest alarm, and its lines so far.
     open: Option<(Alarm, Vec<String>)>,
-    /// That alarm is the death of a thread, and counts only if its stack trace has one of these.
-    needs_error: Option<Vec<UncaughtError>>,
+    /// That alarm is the report of an uncaught error, which may have an excuse.
+    uncaught: Option<Uncaught>,
+    /// `None` if the log is not searched for uncaught errors.
+    excuses: Option<Excuses>,
+    /// The first report that proves no error.
+    undecided: Option<Alarm>,
 }
 
 impl Collector {
@@ -112,18 +130,21 @@ impl Collector {
         line: u64,
         offset: u64,
         text: &str,
-        needs_error: Option<&[UncaughtError]>,
+        uncaught: Option<Uncaught>,
     ) {
         // An alarm may continue the previous crash report, such as `Caused by: …Exception`, or a
         // second panic in a deferred function.
         let is_open =
             |report: &[String]| report.len() < REPORT_LINES && crash_log::continues(report, text);
         if self.open.as_ref().is_some_and(|(_, report)| is_open(report))
-            && self.needs_error.is_none()
             && Race::start(text).is_none()
         {
-            self.count += 1;
-            return self.follow(text);
+            if self.uncaught.is_none() {
+                self.count += 1;
+                return self.follow(text);
+            }
+            // The system file forbids a line of this report, and one finding is enough.
+            self.open = None;
         }
         self.close();
         let alarm = Alarm {
@@ -139,7 +160,7 @@ impl Collector {
             cause: String::new(),
         };
         self.open = Some((alarm, vec![text.to_owned()]));
-        self.needs_error = needs_error.map(<[_]>::to_vec);
+        self.uncaught = uncaught;
     }
 
     /// Appends a line to the crash report of the latest alarm.
@@ -151,10 +172,21 @@ impl Collector {
 
     fn close(&mut self) {
         let Some((mut alarm, report)) = self.open.take() else { return };
-        if let Some(errors) = self.needs_error.take()
-            && !java::chain(&report).filter_map(UncaughtError::of).any(|it| errors.contains(&it))
-        {
-            return;
+        let uncaught = self.uncaught.take();
+        if let Some((kind, excuses)) = uncaught.zip(self.excuses.as_ref()) {
+            let message = crash_log::identify_first(&report).unwrap_or_else(|| report[0].clone());
+            if excuses.cover(kind, alarm.offset, &report, &message) {
+                return;
+            }
+            // Python and Rust give the error in a later line.
+            if alarm.text.ends_with(':') {
+                alarm.text = message.chars().take(SHOWN_CHARS).collect();
+            }
+            if kind != Uncaught::Error {
+                alarm.signature = Signature::of_alarm(&report);
+                self.undecided.get_or_insert(alarm);
+                return;
+            }
         }
 
         self.count += 1;
@@ -172,6 +204,9 @@ impl Collector {
                 (alarm.signature, alarm.stacks) = (Signature::of_race(&race), race.stacks);
             }
             None => self.identify(&mut alarm, &report),
+        }
+        if uncaught.is_some() {
+            alarm.signature = alarm.signature.into_crash();
         }
 
         let is_same = |it: &Alarm| it.text == alarm.text && it.signature == alarm.signature;
@@ -196,12 +231,13 @@ impl Collector {
         let place = message.split_off(
             message.rfind(" [").filter(|_| message.ends_with(']')).unwrap_or(message.len()),
         );
+        let codes = detail::codes(&message).concat();
         message.retain(|char| !char.is_ascii_digit());
 
         if self.count <= SHOWN_MAX {
             alarm.aliases.extend(Signature::released_of_alarm(report));
         }
-        let hash = FxBuildHasher.hash_one((message, place));
+        let hash = FxBuildHasher.hash_one((message, place, codes));
         alarm.signature = match self.count <= SHOWN_MAX {
             true => Signature::of_alarm(report),
             false => self.seen.entry(hash).or_insert_with(|| Signature::of_alarm(report)).clone(),
@@ -210,33 +246,34 @@ impl Collector {
 }
 
 /// Scans the logs of the correct nodes, and the output of the tests' entrypoint. `None` if the
-/// system file has no `alarms`, nothing reported a race, and the entrypoint did not panic.
+/// system file has no `alarms`, and nothing was found.
 pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<Checked> {
-    let alarms = |_: &str, text: &str| {
+    let alarms = |text: &str| {
         manifest.alarms.iter().find_map(|alarm| text.find(alarm)).or_else(|| Race::start(text))
     };
-    let forbidden = &manifest.internal.forbidden_errors;
     let (mut logs, mut unread) = (Vec::new(), None);
-    let mut scan = |node: &NodeId, label: &str, find: Find<'_>, errors: &[UncaughtError]| {
+    let mut scan = |node: &NodeId, label: &str, find: Find<'_>, excuses: Option<Excuses>| {
         if let Some(why) = damage.of_file(&run.node_log(node)) {
             unread.get_or_insert(why.to_owned());
         }
-        let mut collector = Collector::default();
-        if let Err(error) = scan_log(run, manifest, (node, label), (find, errors), &mut collector) {
+        let mut collector = Collector { excuses, ..Collector::default() };
+        if let Err(error) = scan_log(run, manifest, (node, label), find, &mut collector) {
             unread.get_or_insert(format!("the log of {node} cannot be read: {error}"));
         }
         logs.push(collector);
     };
-    manifest.correct_nodes().iter().for_each(|node| scan(node, "", &alarms, forbidden));
+    for node in &manifest.correct_nodes() {
+        scan(node, "", &alarms, Some(Excuses::of(manifest, node)));
+    }
 
     // Scan only the entrypoint's lines. Test commands quote the errors of nodes in their output,
     // and are judged by their exit status instead.
     if manifest.internal.commands.is_some() && !manifest.quirks().no_service_evidence {
-        let find =
-            |_: &str, text: &str| alarms("", text).or(crash_log::is_panic(text).then_some(0));
-        scan(&CLIENT_PROGRAM.into(), &format!("{ENTRYPOINT}#0: "), &find, &[]);
+        let find = |text: &str| alarms(text).or(crash_log::is_panic(text).then_some(0));
+        scan(&CLIENT_PROGRAM.into(), &format!("{ENTRYPOINT}#0: "), &find, None);
     }
-    if manifest.alarms.is_empty() && logs.iter().all(|it| it.count == 0) {
+    let undecided = logs.iter().find_map(|it| it.undecided.as_ref()).map(Alarm::undecided);
+    if manifest.alarms.is_empty() && undecided.is_none() && logs.iter().all(|it| it.count == 0) {
         return None;
     }
 
@@ -247,11 +284,10 @@ pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<C
         }
         None => Examined::Whole,
     };
-    let violated = Findings { all: findings(run, logs), examined }.violated();
-    Some(violated.unwrap_or_else(|| match unread {
-        Some(why) => Check::new(LOG_ALARMS, CheckVerdict::Unknown, why).into(),
-        None => Check::new(LOG_ALARMS, CheckVerdict::Valid, "").into(),
-    }))
+    let found = Findings { all: findings(run, logs), examined };
+    let unread = unread.filter(|_| found.all.is_empty());
+    let unread = unread.map(|why| Check::new(LOG_ALARMS, CheckVerdict::Unknown, why));
+    Some(found.conclude(LOG_ALARMS, undecided.or(unread)))
 }
 
 /// The alarms of all logs, the earliest first.
@@ -273,14 +309,13 @@ fn findings(run: &RunDir, logs: Vec<Collector>) -> Vec<Finding> {
     all
 }
 
-/// A sentence for each distinct uncaught exception that a node survived. Such an exception often
-/// ends a thread silently, but it proves no violation. Nor do some reports of ThreadSanitizer.
+/// A sentence for each distinct exception that a node survived, also if it was caught or is allowed.
 pub fn exceptions(run: &RunDir, manifest: &Manifest) -> Vec<String> {
     let mut collector = Collector::default();
-    let find = |previous: &str, text: &str| {
+    let find = |text: &str| {
         // An executor catches an error, so that its thread lives on.
-        let is_of_java =
-            java::uncaught(previous, text).is_some() || UncaughtError::of(text).is_some();
+        let class = java::exception(text).and_then(|it| it.split(':').next());
+        let is_of_java = class.is_some_and(|it| it.contains('.') && it.ends_with("Error"));
         (crash_log::is_uncaught(text) || is_of_java || Race::is_suggested(text)).then_some(0)
     };
     let has_crashed = |node: &&NodeId| {
@@ -290,7 +325,7 @@ pub fn exceptions(run: &RunDir, manifest: &Manifest) -> Vec<String> {
     };
     for node in manifest.correct_nodes().iter().filter(|node| !has_crashed(node)) {
         // `log-alarms` and `completed` report an unreadable log.
-        let _ = scan_log(run, manifest, (node, ""), (&find, &[]), &mut collector);
+        let _ = scan_log(run, manifest, (node, ""), &find, &mut collector);
     }
     let mut seen = BTreeSet::new();
     let distinct = collector.shown.iter().filter(|it| seen.insert(it.signature.to_string()));
@@ -298,22 +333,15 @@ pub fn exceptions(run: &RunDir, manifest: &Manifest) -> Vec<String> {
     distinct.take(EXCEPTIONS_MAX).map(sentence).collect()
 }
 
-/// Returns the offset of an alarm in a line, given the line before it and that line.
-type Find<'a> = &'a dyn Fn(&str, &str) -> Option<usize>;
+/// Returns the offset of an alarm in a line.
+type Find<'a> = &'a dyn Fn(&str) -> Option<usize>;
 
-/// Whether the node exited of the exception in this line, which `unexpected-exit` then judges.
-fn is_cause_of_exit(manifest: &Manifest, node: &NodeId, line: &str) -> bool {
-    let mut exits = manifest.exits.iter().filter(|it| it.node == *node);
-    exits.any(|exit| crash_log::cause(&exit.log_tail).is_some_and(|it| it.starts_with(line)))
-}
-
-/// Collects the alarms in those lines of a node's log that begin with `label`, and the deaths of
-/// threads by these errors.
+/// Collects the alarms in those lines of a node's log that begin with `label`.
 fn scan_log(
     run: &RunDir,
     manifest: &Manifest,
     (node, label): (&NodeId, &str),
-    (find, errors): (Find<'_>, &[UncaughtError]),
+    find: Find<'_>,
     collector: &mut Collector,
 ) -> std::io::Result<()> {
     let service = manifest.internal.service.as_ref().filter(|_| node.as_str() == CLIENT_PROGRAM);
@@ -328,24 +356,22 @@ fn scan_log(
 
     let overlap = manifest.alarms.iter().map(String::len).max().unwrap_or(0);
     let (mut line, mut number, mut reported) = (Vec::new(), 1, 0);
-    let (mut end, mut previous) = (0, String::new());
+    let (mut end, mut reader) = (0, collector.excuses.is_some().then(UncaughtReader::default));
     while let read @ 1.. = (&mut log).take(LINE_MAX).read_until(b'\n', &mut line)? {
         end += read as u64;
         let text = String::from_utf8_lossy(&line);
         if let Some(text) = text.strip_prefix(label) {
-            let found = find(&previous, text);
-            let may_be_fatal = found.is_none() && !errors.is_empty();
-            let trace = may_be_fatal.then(|| java::uncaught(&previous, text)).flatten();
-            let trace = trace.filter(|it| !is_cause_of_exit(manifest, node, it.trim_end()));
+            let found = find(text);
+            let trace = reader.as_mut().and_then(|it| it.read(text)).filter(|_| found.is_none());
 
             let is_new = reported < number
                 && (found.is_some() || trace.is_some())
                 && !manifest.suppressed_output.iter().any(|it| it.covers(node, end - 1));
             if !is_new {
                 collector.follow(text.trim_end());
-            } else if let Some(trace) = &trace {
+            } else if let Some((kind, trace)) = &trace {
                 let mut lines = trace.lines().map(str::trim_end);
-                collector.alarm(node, number, end - 1, lines.next().unwrap_or(""), Some(errors));
+                collector.alarm(node, number, end - 1, lines.next().unwrap_or(""), Some(*kind));
                 lines.for_each(|it| collector.follow(it));
             } else {
                 let from = found.filter(|at| *at >= SHOWN_CHARS).unwrap_or(0);
@@ -353,9 +379,6 @@ fn scan_log(
             }
 
             reported = if is_new { number } else { reported };
-            if !text.trim().is_empty() {
-                text.clone_into(&mut previous);
-            }
         }
 
         if line.ends_with(b"\n") {
@@ -392,17 +415,23 @@ mod tests {
     }
 
     fn check_of(log: Option<&str>, excused: Option<(u64, u64)>) -> Check {
+        check_with(log, |manifest| {
+            if let Some((from, to)) = excused {
+                let mut excused = SuppressedOutput::new(manifest.nodes[0].clone(), 0, from, [0; 2]);
+                excused.log_to = Some(to);
+                manifest.suppressed_output = vec![excused];
+            }
+        })
+    }
+
+    pub fn check_with(log: Option<&str>, change: impl FnOnce(&mut Manifest)) -> Check {
         let temp = tempfile::tempdir().unwrap();
         let run = RunDir::create(temp.path(), 0, || 1).unwrap();
         let mut manifest = cluster::testing::manifest();
         manifest.nodes.truncate(1);
         manifest.times.ready = Some(1);
         manifest.alarms = vec!["ALARM".to_owned()];
-        if let Some((from, to)) = excused {
-            let mut excused = SuppressedOutput::new(manifest.nodes[0].clone(), 0, from, [0; 2]);
-            excused.log_to = Some(to);
-            manifest.suppressed_output = vec![excused];
-        }
+        change(&mut manifest);
         run.create_node_dir(&manifest.nodes[0]).unwrap();
         if let Some(log) = log {
             std::fs::write(run.node_log(&manifest.nodes[0]), log).unwrap();

@@ -36,7 +36,7 @@ impl Exit {
     }
 
     fn of_child(child: &ChildCrash) -> Exit {
-        let ChildCrash { time, executable, crash, excuse, log_tail } = child.clone();
+        let ChildCrash { time, executable, crash, excuse, log_tail, .. } = child.clone();
         let signature = Signature::of_crash(&crash, &log_tail);
         let status = format!("{} in process `{executable}`", crash.signal);
         let (node, incarnation) = (crash.node, crash.incarnation);
@@ -73,14 +73,33 @@ pub fn check(manifest: &Manifest) -> Checked {
         Vec::from_iter(of_nodes.chain(of_children).filter(|it| it.exit.excuse.is_none()));
     exits.sort_by_key(|it| it.exit.time);
 
-    let found =
-        Findings { all: exits.iter().map(Exit::finding).collect(), examined: Examined::Whole };
-    found.violated().unwrap_or_else(|| Check::new(UNEXPECTED_EXIT, CheckVerdict::Valid, "").into())
+    let all = exits.iter().map(Exit::finding).collect();
+    Findings { all, examined: Examined::Whole }.conclude(UNEXPECTED_EXIT, undecided_crash(manifest))
+}
+
+/// The first crash of a child that has no excuse, but is not known to be the server's fault.
+fn undecided_crash(manifest: &Manifest) -> Option<Check> {
+    let mut crashes = manifest.internal.child_crashes.iter();
+    let ChildCrash { executable, crash, excuse, .. } =
+        crashes.find(|it| it.is_undecided && !is_allowed(manifest, it))?;
+    let reason = format!(
+        "the process `{executable}` of {} died of {}, but {}",
+        crash.node,
+        crash.signal,
+        excuse.as_ref()?
+    );
+    let advice = format!("If that is harmless, set `allow_uncaught = [{executable:?}]`.");
+    Some(Check::new(UNEXPECTED_EXIT, CheckVerdict::Unknown, reason).with_advice(&advice))
+}
+
+fn is_allowed(manifest: &Manifest, child: &ChildCrash) -> bool {
+    manifest.internal.allow_uncaught.contains(&child.executable)
 }
 
 /// A sentence for each crash of a child process that is no finding.
 pub fn notes(manifest: &Manifest) -> impl Iterator<Item = String> {
-    manifest.internal.child_crashes.iter().filter_map(|child| {
+    let crashes = manifest.internal.child_crashes.iter();
+    crashes.filter(|it| !it.is_undecided || is_allowed(manifest, it)).filter_map(|child| {
         let ChildCrash { executable, crash, excuse, .. } = child;
         let (node, signal) = (&crash.node, &crash.signal);
         Some(format!(

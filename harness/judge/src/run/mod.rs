@@ -30,6 +30,7 @@ pub(super) mod replicas;
 pub(super) mod run_checks;
 mod samples;
 mod states;
+pub mod suspicions;
 mod tested;
 pub(super) mod traces;
 mod under_faults;
@@ -343,6 +344,7 @@ impl RunJudge<'_> {
             verdict.stats.insert(EXCLUSIONS.to_owned(), lines.into());
         }
 
+        suspicions::add(manifest, &mut verdict);
         context::explain(run, manifest, faults, &mut verdict);
         verdict
     }

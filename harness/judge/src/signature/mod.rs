@@ -3,11 +3,12 @@
 //! A signature is `CHECK: CAUSE`. The cause is a message without its numbers (`text`), or the name
 //! of an anomaly. A crash has the signature `crash: MESSAGE`, whether it was seen as an
 //! exit, as a line of the log, or both. As a pattern, `CHECK` alone matches every cause, an anomaly
-//! alone matches each of its circumstances, and `*` any text.
+//! alone matches each of its circumstances, a message alone each `detail`, and `*` any text.
 //!
 //! Soak groups, known failures, `score`, `shrink`, `[expect]` and `replay` all compare failures
 //! with [`Signature::matches`]. Users' files contain signatures, so anomaly names are stable.
 
+pub(super) mod detail;
 pub(super) mod text;
 
 use std::fmt;
@@ -32,6 +33,9 @@ pub const OTHER: &str = "other";
 /// The anomaly of a replica that stays unavailable.
 pub const UNANSWERED: &str = "unanswered";
 
+/// The check name under which a soak reports that the nodes of a run never served.
+pub const START: &str = "start";
+
 /// The check names under which a soak reports exceeded performance limits.
 pub const THRESHOLDS: [&str; 3] = ["outage", "latency", "throughput"];
 
@@ -52,6 +56,7 @@ const CHECKS: &[&str] = &[
     "outside-files",
     UNEXPECTED_EXIT,
     "completed",
+    START,
     "upgrade",
     "vacuity",
     REGRESSION,
@@ -83,11 +88,31 @@ pub struct Signature {
     check: String,
     /// Empty for a check with one kind of finding, and in a pattern that matches every cause.
     cause: String,
+    /// What tells errors with this message apart. Empty in a pattern that matches all of them.
+    detail: String,
 }
 
 impl Signature {
     pub fn new(check: &str, cause: impl Into<String>) -> Signature {
-        Signature { check: check.to_owned(), cause: cause.into() }
+        Signature { check: check.to_owned(), cause: cause.into(), detail: String::new() }
+    }
+
+    fn with_detail(self, detail: impl Into<String>) -> Signature {
+        Signature { detail: detail.into(), ..self }
+    }
+
+    /// The same, with each of its texts changed.
+    fn map(&self, change: impl Fn(&str) -> String) -> Signature {
+        Signature::new(&self.check, change(&self.cause)).with_detail(change(&self.detail))
+    }
+
+    /// `CHECK: undecided (CIRCUMSTANCE)`. Without a circumstance, the reason's first clause is one.
+    pub(super) fn of_undecided(check: &str, circumstance: Option<&str>, reason: &str) -> Signature {
+        let clause = || {
+            text::of(reason.split("; ").flat_map(|it| it.split(": ")).next().unwrap_or_default())
+        };
+        let circumstance = circumstance.map_or_else(clause, str::to_owned);
+        Signature::of_anomaly(check, "undecided", Some(&seen::masked(&circumstance)))
     }
 
     /// `CHECK: ANOMALY (REFINEMENT)`. A check with one kind of finding has an empty anomaly.
@@ -101,23 +126,39 @@ impl Signature {
     /// Reads the signature of a stored finding, which is already normalised.
     pub fn stored(text: &str) -> Signature {
         let (check, cause) = text.split_once(": ").unwrap_or((text, ""));
-        Signature::new(check, cause)
+        let signature = Signature::new(check, cause);
+        let (cause, detail) =
+            if signature.is_message() { detail::split(cause) } else { (cause, "") };
+        Signature::new(check, cause).with_detail(detail)
     }
 
     /// The signature that an exit's status and log give.
     pub(super) fn of_exit(status: &str, log: &[String]) -> Signature {
         let status = status.replace(" (core dumped)", "");
         let plain = || crash_log::identify_plain(log, status.starts_with("exit code"));
-        let message = crash_log::identify(log).or_else(plain);
-        let cause = message.map(|it| text::of(&it)).filter(|it| !it.is_empty());
-        Signature::new(CRASH, cause.unwrap_or_else(|| text::of(&status)))
+        let message = crash_log::identify(log).or_else(plain).filter(|it| !text::of(it).is_empty());
+        let message = message.unwrap_or_else(|| status.clone());
+
+        let previous = crash_log::previous_message(log, &message);
+        let code = status.strip_prefix("exit code ").and_then(|it| it.split(' ').next());
+        Signature::new(CRASH, text::of(&message)).with_detail(detail::of(
+            &message,
+            previous.as_deref(),
+            code,
+        ))
+    }
+
+    /// The signature of a crash with this message.
+    pub(super) fn of_message(message: &str) -> Signature {
+        Signature::new(CRASH, text::of(message))
     }
 
     /// The signature that earlier versions gave to an exit, if it is another.
     pub(super) fn released_of_exit(status: &str, log: &[String]) -> Option<Signature> {
         let plain = || crash_log::identify_plain(log, status.starts_with("exit code"));
         let released = Signature::new(CRASH, text::of(&crash_log::released(log).or_else(plain)?));
-        Some(released).filter(|it| *it != Signature::of_exit(status, log) && !it.cause.is_empty())
+        Some(released)
+            .filter(|it| it.cause != Signature::of_exit(status, log).cause && !it.cause.is_empty())
     }
 
     /// The signature of a crash that the tracer saw, unless its log identifies it better.
@@ -142,16 +183,17 @@ impl Signature {
 
     /// The signature of an alarm, given its log line and the lines that follow.
     pub(super) fn of_alarm(lines: &[String]) -> Signature {
-        match crash_log::identify_first(lines) {
-            Some(message) => Signature::new(CRASH, text::of(&message)),
-            None => Signature::new(LOG_ALARMS, text::of(lines.first().map_or("", String::as_str))),
-        }
+        let (check, message) = match crash_log::identify_first(lines) {
+            Some(message) => (CRASH, message),
+            None => (LOG_ALARMS, lines.first().cloned().unwrap_or_default()),
+        };
+        Signature::new(check, text::of(&message)).with_detail(detail::of(&message, None, None))
     }
 
     /// The signature that earlier versions gave to an alarm, if it is another.
     pub(super) fn released_of_alarm(lines: &[String]) -> Option<Signature> {
         let released = Signature::new(CRASH, text::of(&crash_log::released_first(lines)?));
-        Some(released).filter(|it| *it != Signature::of_alarm(lines))
+        Some(released).filter(|it| !it.matches(&Signature::of_alarm(lines)))
     }
 
     /// The signature of a data race between these functions.
@@ -163,6 +205,11 @@ impl Signature {
     pub(super) fn released_of_race(race: &crash_log::Race) -> Option<Signature> {
         let cause = text::of(&format!("{RACE} {}", race.released.as_ref()?));
         Some(Signature::new(LOG_ALARMS, cause)).filter(|it| *it != Signature::of_race(race))
+    }
+
+    /// The same for an uncaught error, which needs no `alarms` to be found again.
+    pub(super) fn into_crash(self) -> Signature {
+        Signature { check: CRASH.to_owned(), ..self }
     }
 
     pub(super) fn is_crash(&self) -> bool {
@@ -247,7 +294,7 @@ impl Signature {
     /// The pattern that matches this failure in another build, whose source lines may have moved.
     #[must_use]
     pub fn in_any_build(&self) -> Signature {
-        Signature::new(&self.check, text::with_any_line(&self.cause))
+        self.map(text::with_any_line)
     }
 
     /// The source line that identifies a crash, if one does.
@@ -258,16 +305,15 @@ impl Signature {
 
     /// Its masked form, if it has a secret. As a pattern, that matches the exact one.
     pub fn without_secrets(&self) -> Option<Signature> {
-        let masked =
-            self.is_message().then(|| seen::masked(&self.cause)).filter(|it| *it != self.cause)?;
-        Some(Signature::new(&self.check, text::of(&masked)))
+        let masked = self.is_message().then(|| self.map(seen::masked)).filter(|it| it != self)?;
+        Some(Signature { cause: text::of(&masked.cause), ..masked })
     }
 
     /// The pattern that reports show: a wildcard replaces each secret.
     #[must_use]
     pub fn masked(&self) -> Signature {
         match self.is_message() {
-            true => Signature::new(&self.check, seen::masked(&self.cause).replace(OMITTED, "*")),
+            true => self.map(|it| seen::masked(it).replace(OMITTED, "*")),
             false => self.clone(),
         }
     }
@@ -310,7 +356,8 @@ impl Signature {
         // The texts come first, because looking up a check's name is slow.
         let has_cause = text::matches(&self.cause, &found.cause)
             || found.cause.split_once(" (").is_some_and(has_anomaly);
-        has_cause && is_same_check()
+        let has_detail = self.detail.is_empty() || text::matches(&self.detail, &found.detail);
+        has_cause && has_detail && is_same_check()
     }
 }
 
@@ -320,7 +367,8 @@ impl From<&str> for Signature {
         let (check, cause) = written.split_once(": ").unwrap_or((written, ""));
         let mut signature = Signature::new(check.trim(), cause.trim());
         if signature.is_message() && !signature.cause.is_empty() {
-            signature.cause = text::of_pattern(&signature.cause);
+            let (cause, detail) = detail::split(cause.trim());
+            (signature.cause, signature.detail) = (text::of_pattern(cause), detail.to_owned());
             if signature.check == UNEXPECTED_EXIT {
                 CRASH.clone_into(&mut signature.check);
             }
@@ -345,7 +393,8 @@ impl fmt::Display for Signature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.cause.is_empty() {
             true => f.write_str(&self.check),
-            false => write!(f, "{}: {}", self.check, self.cause),
+            false if self.detail.is_empty() => write!(f, "{}: {}", self.check, self.cause),
+            false => write!(f, "{}: {} [{}]", self.check, self.cause, self.detail),
         }
     }
 }

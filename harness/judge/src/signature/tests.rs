@@ -101,9 +101,28 @@ fn an_exit_without_a_crash_message_has_its_last_line_or_its_signal() {
     assert_eq!(of("exit code 1", "boom\n\nNode.js v20.2.1"), "crash: boom [last line]");
     let vague = ["crash: SIGABRT", "crash: boom [last line]", "crash: boom"];
     assert_eq!(vague.map(|it| Signature::from(it).is_vague()), [true, true, false]);
-    assert_eq!(of("exit code 3", ""), "crash: exit code #");
+    assert_eq!(of("exit code 3", ""), "crash: exit code # [with code 3]");
     let both = vec![exit("exit code 1", "error: 3 is gone"), alarm("error: 3 is gone")];
     assert_eq!(signatures(both), ["crash: error: # is gone"]);
+}
+
+#[test]
+fn a_written_signature_tells_fatal_errors_apart_and_a_bare_one_matches_all() {
+    let of = |log: &str| Signature::of_exit("exit code 1", &crash_log::excerpt(log));
+    let errors = [
+        "FATAL no votes in term N\nfatal: system_exit(-22)",
+        "FATAL no votes in term N\nfatal: system_exit(-8)",
+        "ERROR index N is too large\nfatal: system_exit(-8)",
+    ];
+
+    for own in errors {
+        let written = Signature::from(of(&own.replace('N', "7")).to_string());
+        for other in errors {
+            let found = of(&other.replace('N', "0x7f3a12"));
+            assert_eq!(written.matches(&found), own == other, "{written} {found}");
+            assert!(Signature::from("crash: fatal: system_exit(#)").matches(&found));
+        }
+    }
 }
 
 #[test]

@@ -14,7 +14,7 @@ use regex_lite::Regex;
 /// A cause is truncated to this length, which suffices to distinguish failures.
 const CHARS_MAX: usize = 240;
 /// Only this many bytes of a message are read.
-const INPUT_BYTES_MAX: usize = 4_096;
+pub(super) const INPUT_BYTES_MAX: usize = 4_096;
 /// In a pattern, matches any text. It is removed from messages.
 const WILDCARD: char = '*';
 

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use checker::families::raft;
 use cluster::host::environment::BASIC;
 use cluster::host::{machine, release};
-use cluster::manifest::{Manifest, UncaughtError};
+use cluster::manifest::Manifest;
 use cluster::nemesis::kinds::stall;
 use cluster::system::Portable;
 use cluster::{observe, system};
@@ -235,10 +235,7 @@ impl Prepared {
         manifest.internal.follows_elections = !self.quirks.no_elections;
         manifest.internal.drops_acks = !self.quirks.unblockable_acks;
         manifest.internal.examines_jvms = !self.quirks.opaque_jvms;
-        let allowed = &self.built.system.allow_uncaught;
-        let forbidden = UncaughtError::ALL.into_iter().filter(|it| !allowed.contains(it));
-        manifest.internal.forbidden_errors =
-            forbidden.filter(|_| !self.quirks.opaque_jvms).collect();
+        manifest.internal.allow_uncaught.clone_from(&self.built.system.allow_uncaught);
         manifest.internal.catalogues = self.catalogues();
         manifest.internal.untested_parts = self.untested_parts();
         manifest.internal.silences = (!self.quirks.no_silences).then(Default::default);

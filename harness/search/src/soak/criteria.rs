@@ -4,6 +4,7 @@
 //! a known crash, or free of faults. It passes only if it also meets the [`Criteria`], so that a green
 //! night means that something was tested.
 
+use cluster::words::plural;
 use judge::triage::attribution::Standing;
 use judge::triage::known::Day;
 use judge::triage::recurrence::Presence;
@@ -60,10 +61,21 @@ impl Outcome {
     }
 }
 
+/// How much of its plan a soak has carried out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Extent {
+    /// All of it, so every cell needs a decided run.
+    Whole,
+    /// All that was asked of it so far: it is a shard, is still running, or has no end.
+    Part,
+    /// It was stopped before its number of runs, or its time.
+    Stopped,
+}
+
 /// `--max-undecided`, `--min-runs` and `--allow-doubts`.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Criteria {
-    /// Maximum fraction of undecided runs.
+    /// Maximum fraction of runs that tested too little.
     pub undecided_max: f64,
     /// Minimum number of decided runs of the current version.
     pub runs_min: u64,
@@ -82,8 +94,8 @@ impl Criteria {
         tally.vacuous_branches.min((UNTESTED_MAX * tally.counts.runs as f64) as u64)
     }
 
-    /// Describes the first unmet criterion. If `is_complete`, every cell needs a decided run.
-    pub fn unmet(self, tally: &Tally, is_complete: bool) -> Option<String> {
+    /// Describes the first criterion that is unmet on this day.
+    pub fn unmet(self, tally: &Tally, extent: Extent, today: Day) -> Option<String> {
         let Counts { runs, undecided, harness_failed, .. } = tally.counts;
         if runs == 0 {
             return Some(
@@ -95,9 +107,29 @@ impl Criteria {
             return Some(problem);
         }
 
-        // Some runs test too little by chance, or because a search chose their faults.
+        if let Some((signature, _, suspect)) =
+            tally.suspect_runs.unaccepted(tally.known(), today).next()
+        {
+            return Some(format!(
+                "{} of {runs} may have shown a bug, first with seed {}: {}. To accept that, give `{signature}` \
+                 an entry in --known",
+                plural(suspect.count, "run"),
+                suspect.first.seed_text(),
+                suspect.first.reason
+            ));
+        }
+        if extent == Extent::Stopped {
+            return Some(format!(
+                "it was stopped after {}, before the end of its plan",
+                plural(runs, "run")
+            ));
+        }
+
+        // Some runs test too little by chance, or because a search chose their faults. Those with a
+        // known hang have a limit of their own.
+        let known = tally.suspect_runs.accepted.min((UNTESTED_MAX * runs as f64).ceil() as u64);
         let exempt = Criteria::searched_runs(tally) + self.ineffective_runs(tally);
-        let open = undecided + tally.known_undecided - exempt;
+        let open = undecided + tally.known_undecided - exempt - known;
         if open as f64 > self.undecided_max * (runs - exempt) as f64 {
             // The exempt runs are vacuous ones.
             let (kind, set) = tally.undecided.iter().max_by_key(|(kind, set)| {
@@ -149,7 +181,7 @@ impl Criteria {
         }
 
         let (empty, cells) = (tally.cells_undecided(), tally.cells.len());
-        if is_complete && self.undecided_max < 1.0 && empty > 0 {
+        if extent == Extent::Whole && self.undecided_max < 1.0 && empty > 0 {
             return Some(format!("{empty} of {cells} combinations have no decided run"));
         }
         None
@@ -157,8 +189,8 @@ impl Criteria {
 }
 
 impl Tally {
-    /// The outcome on the given day. `is_complete` is as for [`Criteria::unmet`].
-    pub fn outcome(&self, today: Day, criteria: Criteria, is_complete: bool) -> Outcome {
+    /// The outcome on the given day.
+    pub fn outcome(&self, today: Day, criteria: Criteria, extent: Extent) -> Outcome {
         let change = self.suspicions.as_ref();
 
         // A failure is reported even if the soak has tested too little.
@@ -178,7 +210,7 @@ impl Tally {
             return Outcome::Undecided;
         }
 
-        match criteria.unmet(self, is_complete) {
+        match criteria.unmet(self, extent, today) {
             Some(_) => Outcome::Undecided,
             None => Outcome::Passed,
         }
@@ -211,7 +243,9 @@ mod tests {
                 let faults = effective.map(|it| [counts(it)].into());
                 tally.add(&Record { faults, ..record(run, *verdict, &[]) }, "");
             }
-            Criteria { undecided_max: 1.0, ..DEFAULTS }.unmet(&tally, false).is_none()
+            Criteria { undecided_max: 1.0, ..DEFAULTS }
+                .unmet(&tally, Extent::Part, Day::of(0))
+                .is_none()
         };
         assert!(passes("all", &[(Valid, Some(0)), (Valid, Some(1))]));
         assert!(!passes("all", &[(Valid, Some(0)), (Valid, Some(0))]));
@@ -234,11 +268,41 @@ mod tests {
                 (open.origin, open.undecided) = (origin.clone(), vec![check.to_owned()]);
                 tally.add(&open, "");
             }
-            DEFAULTS.unmet(&tally, true).is_none()
+            DEFAULTS.unmet(&tally, Extent::Whole, Day::of(0)).is_none()
         };
         assert!(passes(Some(Origin::fresh(1)), "vacuity", 1));
         assert!(!passes(Some(Origin::fresh(1)), "vacuity", 2));
         assert!(!passes(None, "vacuity", 1));
         assert!(!passes(Some(Origin::fresh(1)), "liveness", 1));
+    }
+
+    #[test]
+    fn a_suspected_hang_needs_a_known_failure_however_rare_it_is() {
+        use crate::soak::testing::record;
+        use results::Overall::{Unknown, Valid};
+
+        let unmet = |known: &str, is_suspect: bool, extent| {
+            let mut tally = Tally::new(1, judge::testing::known(known).unwrap());
+            (1..200).for_each(|run| tally.add(&record(run, Valid, &[]), ""));
+            let mut open = record(0, Unknown, &[]);
+            open.undecided = vec!["completed".to_owned()];
+            open.suspicions.extend(
+                is_suspect.then(|| judge::suspicion("completed", Some("in spin"), "a loop")),
+            );
+            tally.add(&open, "");
+            DEFAULTS.unmet(&tally, extent, Day::of(1 << 40))
+        };
+        let entry = |function: &str, year: u32| {
+            format!(
+                "[[failure]]\nsignature = 'completed: undecided (in {function})'\nreason = 'a'\nuntil = {year}-01-01"
+            )
+        };
+
+        assert_eq!(unmet("", false, Extent::Whole), None);
+        assert!(unmet("", false, Extent::Stopped).unwrap().contains("stopped after 200 runs"));
+        assert_eq!(unmet(&entry("spin", 2999), true, Extent::Whole), None);
+        for known in [String::new(), entry("other", 2999), entry("spin", 1999)] {
+            assert!(unmet(&known, true, Extent::Whole).unwrap().contains("(in spin)"), "{known}");
+        }
     }
 }

@@ -7,6 +7,7 @@ pub mod discovery;
 pub(crate) mod groups;
 pub(crate) mod ineffective;
 pub mod pattern;
+pub(crate) mod suspect_runs;
 pub(crate) mod suspicions;
 pub(crate) mod texts;
 pub(crate) mod unexamined;
@@ -42,6 +43,7 @@ use super::tally::groups::{
     Accepted, FirstRun, Group, GroupKey, KeptRun, PATTERNS_MAX, RunSet, Undecided, add_to,
 };
 use super::tally::ineffective::Ineffective;
+use super::tally::suspect_runs::SuspectRuns;
 use super::tally::suspicions::Suspicions;
 use super::tally::unexamined::Unexamined;
 use crate::guide::Origin;
@@ -150,6 +152,7 @@ pub struct Tally {
     /// The failed runs, grouped by signature.
     pub groups: BTreeMap<GroupKey, Group>,
     pub undecided: BTreeMap<Undecided, RunSet>,
+    pub suspect_runs: SuspectRuns,
     pub harness_failures: Option<RunSet>,
     /// By the version of the system under test.
     pub systems: BTreeMap<String, Counts>,
@@ -210,6 +213,7 @@ impl Tally {
             accepted: BTreeMap::new(),
             groups: BTreeMap::new(),
             undecided: BTreeMap::new(),
+            suspect_runs: SuspectRuns::default(),
             harness_failures: None,
             systems: BTreeMap::new(),
             last_unix_ms: 0,
@@ -313,12 +317,14 @@ impl Tally {
                     let reason = "beside a known failure, this check could not decide; repeat the run to see why".to_owned();
                     let open = Record { reason, masked_reason: None, ..record.clone() };
                     add_to(&mut self.undecided, Undecided::of(record), &open);
+                    self.add_suspicions(record, cell_name);
                 }
             }
             Overall::Unknown => {
                 self.vacuous_branches +=
                     u64::from(record.origin.is_some() && record.undecided == ["vacuity"]);
                 add_to(&mut self.undecided, Undecided::of(record), record);
+                self.add_suspicions(record, cell_name);
             }
             Overall::HarnessFailure => match &mut self.harness_failures {
                 Some(failures) => failures.add(record),
@@ -326,6 +332,14 @@ impl Tally {
                     self.harness_failures = Some(RunSet { count: 1, first: FirstRun::of(record) });
                 }
             },
+        }
+    }
+
+    fn add_suspicions(&mut self, record: &Record, cell_name: &str) {
+        for (entry, signature) in self.suspect_runs.add(record, &self.night.known, cell_name) {
+            let accepted = self.accepted.entry(entry).or_default();
+            accepted.runs += 1;
+            *accepted.signatures.entry(signature).or_default() += 1;
         }
     }
 

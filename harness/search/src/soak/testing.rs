@@ -29,6 +29,7 @@ pub fn record(run: u64, verdict: Overall, violated: &[&str]) -> Record {
         last_burst: BTreeSet::new(),
         refused: BTreeSet::new(),
         hang: None,
+        suspicions: Vec::new(),
         new_states: None,
         is_starved: false,
         base: None,

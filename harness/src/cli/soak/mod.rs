@@ -136,8 +136,8 @@ struct CriteriaFlags {
     /// Fail on the open bugs that the system file lists, too.
     #[arg(long, help_heading = "Verdict", hide_short_help = true)]
     no_known_bugs: bool,
-    /// Maximum percentage of undecided runs. Unless it is 0, a few runs in which a random fault had
-    /// no effect do not count.
+    /// Maximum percentage of runs that are undecided because they tested too little. Unless it is 0,
+    /// a few runs in which a random fault had no effect do not count.
     #[arg(long, value_name = "PERCENT", default_value_t = 1.0, value_parser = percent,
           help_heading = "Verdict", hide_short_help = true)]
     max_undecided: f64,

@@ -5,9 +5,15 @@
 
 use std::time::Duration;
 
+use nix::libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
+
+use super::memory_fault::{is_memory_fault, signal_of};
+use super::uncaught::is_undefined;
 use super::{
     PANIC_PREFIXES, ends_traceback, is_exception, is_frame, locate_crash, panic_at, without_colour,
 };
+use crate::host::guardian::ExitStatus;
+use crate::host::stop_signal::is_orderly;
 
 /// The time in which a runtime exits after its report.
 const EXIT_TIME: Duration = Duration::from_millis(100);
@@ -19,6 +25,21 @@ const FATAL_REPORTS: &[&str] =
     &["ERROR: AddressSanitizer", "WARNING: MemorySanitizer", "Exception in thread \"main\""];
 /// Go reports a signal outside Go code without a panic.
 const GO_SIGNALS: &[&str] = &["SIGSEGV: ", "SIGBUS: ", "SIGILL: ", "SIGFPE: ", "SIGABRT: "];
+
+/// Whether a node crashed, as opposed to being stopped or exiting by its own decision.
+pub fn has_crashed(status: ExitStatus, log: &[String]) -> bool {
+    let is_fatal =
+        [SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP].contains(&signal_of(status));
+    match status {
+        _ if is_orderly(status) => false,
+        ExitStatus::Signal { .. } => true,
+        ExitStatus::Code { code } => {
+            is_fatal
+                || is_memory_fault(status, log, false)
+                || is_crash(code, &log.join("\n"), Duration::ZERO)
+        }
+    }
+}
 
 /// Whether a process crashed, given its own stderr, and the `silence` between that and its exit.
 pub fn is_crash(code: i32, stderr: &str, silence: Duration) -> bool {
@@ -62,12 +83,8 @@ fn ends_with_report(lines: &[String]) -> bool {
         return true;
     }
 
-    // UndefinedBehaviorSanitizer prints `FILE:LINE:COLUMN: runtime error: …`.
-    let is_undefined = lines[last]
-        .split_once(": runtime error: ")
-        .is_some_and(|(place, _)| !place.contains(' ') && place.ends_with(char::is_numeric));
     let panic = locate_crash(lines).and_then(|located| panic_at(lines, located[0]));
-    is_undefined || panic.is_some_and(|it| it.contains(&last))
+    is_undefined(&lines[last]) || panic.is_some_and(|it| it.contains(&last))
 }
 
 #[cfg(test)]
@@ -107,6 +124,24 @@ mod tests {
         ] {
             let found = [0, 5].map(|it| is_crash(code, &stderr.concat(), Duration::from_secs(it)));
             assert_eq!(found, expected, "{code} {stderr:?}");
+        }
+    }
+
+    #[test]
+    fn a_node_that_was_asked_to_stop_may_only_exit_or_die_of_the_signal() {
+        let has_crashed = |status: i32, log: &str| {
+            let status = match status {
+                0.. => ExitStatus::Code { code: status },
+                _ => ExitStatus::Signal { signal: -status, core: false },
+            };
+            has_crashed(status, &super::super::excerpt(log))
+        };
+        for (status, log) in [(0, PYTHON), (-15, RUST), (-9, ""), (143, PYTHON), (1, "stopped")] {
+            assert!(!has_crashed(status, log), "{status} {log}");
+        }
+        let go = format!("panic: gap{GO}");
+        for (status, log) in [(-11, ""), (-6, ""), (134, ""), (2, &go), (101, RUST), (1, PYTHON)] {
+            assert!(has_crashed(status, log), "{status} {log}");
         }
     }
 }

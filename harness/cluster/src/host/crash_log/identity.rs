@@ -125,6 +125,15 @@ pub fn identify_plain(log: &[String], has_exited: bool) -> Option<String> {
     last.find(is_diagnostic).cloned().or_else(marked)
 }
 
+/// The message before the one that identifies an exit, unless that has a stack trace or a panic's prefix.
+pub fn previous_message(log: &[String], message: &str) -> Option<String> {
+    let lines = plain(log);
+    let message = message.trim_end_matches(LAST_LINE).trim();
+    let at = lines.iter().rposition(|line| line.trim() == message)?;
+    let previous = lines[..at].iter().rfind(|line| !line.trim().is_empty())?;
+    (!is_frame(previous) && panic_at(&lines, at).is_none()).then(|| previous.clone())
+}
+
 /// Identifies the crash whose report begins at the first line. `None` if no report begins there.
 pub fn identify_first(log: &[String]) -> Option<String> {
     let lines = plain(log);

@@ -6,7 +6,7 @@
 
 use tracer::jvm::{is_of_jdk, is_own_class};
 
-use super::{GAP, is_frame};
+use super::{GAP, is_disconnection, is_frame};
 
 const CAUSED_BY: &str = "Caused by: ";
 const DEFAULT_HANDLER: &str = "Exception in thread \"";
@@ -52,18 +52,6 @@ const SHUTDOWN: [&str; 6] = ["shut", "stop", "clos", "terminat", "abort", "inter
 const EXIT: [&str; 4] = ["exit", "halt", "unrecoverable", "fatal"];
 /// A shutdown begins within this many messages of its cause.
 const SHUTDOWN_WITHIN: usize = 3;
-/// What a shutdown, also of a peer, makes threads throw.
-const CONSEQUENCES: [&str; 8] = [
-    "Interrupt",
-    "Closed",
-    "RejectedExecution",
-    "Cancellation",
-    "java.net.",
-    "Connection reset",
-    "Broken pipe",
-    "EOFException",
-];
-
 /// One exception of a chain of causes.
 struct Link {
     header: usize,
@@ -116,14 +104,6 @@ fn ends_thread(previous: &str, line: &str) -> bool {
     }
     let previous = previous.to_lowercase();
     of_handler(line).is_some() || DEATHS.iter().any(|it| previous.contains(it))
-}
-
-/// The exception with which a report begins, and its causes.
-pub fn chain(report: &[String]) -> impl Iterator<Item = &str> {
-    let trace = report.first().and_then(|_| Trace::at(report, 0));
-    // The JVM has preallocated errors without a stack, for when it is out of memory.
-    let headers = trace.map_or(vec![0], |it| it.0.iter().map(|link| link.header).collect());
-    headers.into_iter().filter_map(|at| exception(report.get(at)?))
 }
 
 /// The class and method of a frame. Logback appends the jar, and a class loader or module may precede it.
@@ -246,7 +226,7 @@ pub(super) fn cause_of_shutdown(lines: &[String]) -> Option<Trace> {
     let ranked = found
         .into_iter()
         .rev()
-        .map(|(trace, says_exit)| ((is_consequence(&lines[trace.ends()[1]]), !says_exit), trace));
+        .map(|(trace, says_exit)| ((is_disconnection(&lines[trace.ends()[1]]), !says_exit), trace));
     ranked.filter(|it| it.0 != (true, true)).min_by_key(|it| it.0).map(|it| it.1)
 }
 
@@ -261,10 +241,6 @@ fn has_any(line: &str, stems: &[&str]) -> bool {
 
 fn is_severe(record: &str, line: &str) -> bool {
     ends_thread(record, line) || ["ERROR", "FATAL", "SEVERE"].iter().any(|it| record.contains(it))
-}
-
-fn is_consequence(root: &str) -> bool {
-    CONSEQUENCES.iter().any(|it| root.contains(it))
 }
 
 #[cfg(test)]
@@ -347,9 +323,9 @@ mod tests {
             ("Uncaught exception", format!("\x1b[31m{error}")),
             ("", format!(r#"{{"m":"Uncaught exception","e":{{"s":"{error}\n\tat a.B.c(B)"}}}}"#)),
         ] {
-            let trace =
-                Vec::from_iter(uncaught(previous, &line).unwrap().lines().map(String::from));
-            assert!(chain(&trace).any(|it| it.starts_with("java.lang.AssertionError")), "{line}");
+            let trace = uncaught(previous, &line).unwrap();
+            let first = exception(trace.lines().next().unwrap()).unwrap();
+            assert!(first.starts_with("java.lang.AssertionError"), "{line}");
         }
         assert!(
             !ends_thread("WARN a request failed", error)

@@ -67,10 +67,7 @@ const FAULTS: &[&str] = &[
 /// With `has_corrupt_files`, SIGBUS does not count: the kernel raises it for an access beyond the
 /// end of a truncated mapped file.
 pub fn is_memory_fault(status: ExitStatus, log: &[String], has_corrupt_files: bool) -> bool {
-    let signal = match status {
-        ExitStatus::Signal { signal, .. } => signal,
-        ExitStatus::Code { code } => code - SHELL_SIGNAL_BASE,
-    };
+    let signal = signal_of(status);
     let cause = locate(log);
     let first = cause.first().copied().unwrap_or(0);
     let is_bus_error = signal == SIGBUS || log[first..].iter().any(|it| it.contains("SIGBUS"));
@@ -85,10 +82,20 @@ pub fn is_memory_fault(status: ExitStatus, log: &[String], has_corrupt_files: bo
         .is_some_and(|&at| panic_at(log, at).is_some() && !log[at].contains(" panicked at "));
     let is_signalled = matches!(signal, SIGSEGV | SIGBUS | SIGILL | SIGFPE) && !has_asserted;
     // A program that wraps a fault in an exception of its own has handled it.
-    let names_fault = |&at: &usize| {
-        !is_root_cause(&log[at]) && FAULTS.iter().any(|fault| log[at].contains(fault))
-    };
-    is_signalled || cause.iter().any(names_fault) && !may_be_survived(log, first)
+    let is_unhandled = |&at: &usize| !is_root_cause(&log[at]) && names_fault(&log[at]);
+    is_signalled || cause.iter().any(is_unhandled) && !may_be_survived(log, first)
+}
+
+pub(super) fn names_fault(message: &str) -> bool {
+    FAULTS.iter().any(|fault| message.contains(fault))
+}
+
+/// The signal that ended a process, or the child of a shell. Other exits give no valid signal.
+pub fn signal_of(status: ExitStatus) -> i32 {
+    match status {
+        ExitStatus::Signal { signal, .. } => signal,
+        ExitStatus::Code { code } => code - SHELL_SIGNAL_BASE,
+    }
 }
 
 fn is_root_cause(line: &str) -> bool {

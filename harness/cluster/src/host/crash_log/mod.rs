@@ -1,24 +1,27 @@
 //! Finds the panic message, failed assertion or uncaught exception in a crashed process's log.
 //!
-//! Findings quote the result and take their signatures from it. A verdict depends on it only after
-//! a storage fault, where [`is_memory_fault`] separates crashes from deliberate exits, and for a
-//! child process, where [`is_crash`] does.
+//! Findings quote the result and take their signatures from it. A verdict depends on it only where
+//! an exit is expected: after a storage fault, [`is_memory_fault`] separates crashes from deliberate
+//! exits; for a child process, [`is_crash`] does; and after the stop signal, [`has_crashed`].
+//! [`UncaughtReader`] finds the errors that a node survives.
 
 mod fatal;
 mod identity;
 pub mod java;
 mod memory_fault;
 mod race;
+mod uncaught;
 
 use std::collections::BTreeSet;
 
-pub use fatal::is_crash;
+pub use fatal::{has_crashed, is_crash};
 pub use identity::{
-    LAST_LINE, continues, identify, identify_first, identify_plain, is_distinctive, released,
-    released_first,
+    LAST_LINE, continues, identify, identify_first, identify_plain, is_distinctive,
+    previous_message, released, released_first,
 };
-pub use memory_fault::is_memory_fault;
+pub use memory_fault::{is_memory_fault, signal_of};
 pub use race::{MUTEX_MISUSE, RACE, Race};
+pub use uncaught::{Uncaught, UncaughtReader, is_disconnection};
 
 /// Lines that an excerpt keeps from the cause onwards, and from the end of the log.
 const CAUSE_LINES: usize = 10;

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ExitCause, Process, Spec, cannot, command, spawn};
 use crate::host::guardian::{ExitStatus, descendants_of};
+use crate::host::stop_signal::is_orderly;
 
 /// An operation on one process and its descendants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,7 +67,7 @@ struct Supervisor<'a> {
     is_traced: bool,
     checks_daemons: bool,
     is_terminating: bool,
-    /// The latest exit status of the main process.
+    /// The latest exit status of the main process, unless a process has failed in the shutdown.
     main_status: ExitStatus,
 }
 
@@ -163,7 +164,7 @@ impl Supervisor<'_> {
                 return Err(ExitCause::Process { name: slot.process.name.clone(), status });
             }
             slot.unconfirmed.clear();
-            if at == 0 {
+            if (at == 0 || !is_orderly(status)) && is_orderly(self.main_status) {
                 self.main_status = status;
             }
         }

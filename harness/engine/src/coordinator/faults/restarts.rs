@@ -12,7 +12,9 @@ use protocol::NodeId;
 use results::fault_log::{FaultEvent, FaultEvidence, FaultOp, SkipReason};
 use serde_json::json;
 
-use crate::coordinator::event::{Action, Change, DataChange, HaltPoint, Nanos, Report, nanos};
+use crate::coordinator::event::{
+    Action, Change, DataChange, HaltPoint, Nanos, Note, Report, nanos,
+};
 use crate::coordinator::limits;
 use crate::coordinator::nodes::lost_data::LostData;
 use crate::coordinator::nodes::{Nodes, Process};
@@ -286,6 +288,7 @@ impl Restarts {
                 if !is_down {
                     it.is_terminating = true;
                     let (node, signal) = (it.node.clone(), NodeSignal::Terminate);
+                    out.push(Action::Note(Note::Shutdown(vec![node.clone()])));
                     out.push(Action::Signal { node, incarnation, signal });
                 }
             }

@@ -1,6 +1,6 @@
 //! Decides whether the exit of a node is a finding.
 //!
-//! Many exits are not: the nemesis killed the node, it refused to run on a disk that a fault had
+//! Many exits are not: the nemesis stopped the node, it refused to run on a disk that a fault had
 //! damaged, an operator removed it, or its system file allows the exit. `Coordinator::exited` tries
 //! these explanations in order. None of them excuses a memory fault such as a nil dereference, because
 //! no program stops that way on purpose. An exit before the cluster has served is a mistake in the
@@ -88,13 +88,14 @@ impl Coordinator {
             || matches!(self.phase, Phase::Preparing) && !is_tested
     }
 
-    /// Why a child process of a node may crash now. As for the node itself, a fault excuses a
-    /// deliberate abort, but no memory fault.
-    pub fn excuse_for_child(
+    /// Why a child process may crash now, or a node that `is_stopped` by its stop signal. A fault
+    /// excuses a deliberate abort, but no memory fault.
+    pub fn excuse_for_crash(
         &self,
         node: &NodeId,
         status: ExitStatus,
         log: &[String],
+        is_stopped: bool,
     ) -> Option<&'static str> {
         let may_exit = self.exits.plan.rules.get(node).is_some_and(|it| it.may_exit);
         let has_bad_storage =
@@ -108,6 +109,10 @@ impl Coordinator {
             Some("it aborted after a storage fault")
         } else if self.nodes.has_lost_a_process(node) {
             Some("it aborted after a fault hit another process of its node")
+        } else if is_stopped
+            && crash_log::cause(log).is_some_and(|it| crash_log::is_disconnection(&it))
+        {
+            Some("the shutdown of its node interrupted it")
         } else if self.is_startup() {
             Some("it aborted before the cluster served")
         } else if may_exit || self.exits.transient.is_in(log) {
@@ -169,6 +174,16 @@ impl Coordinator {
 
         if by_us {
             self.faults.killed(&node, &killed_by, &status.to_string(), now, out);
+
+            // The stop signal asks for an exit, and not for a crash.
+            if crash_log::has_crashed(status, &log_tail)
+                && self.excuse_for_crash(&node, status, &log_tail, true).is_none()
+            {
+                let (node, status) = (node.clone(), format!("{status} after the stop signal"));
+                let exit = Note::UnexpectedExit { node, incarnation, status, excuse, log_tail };
+                out.push(Action::Note(exit));
+            }
+
             // The fault may have been healed before the process exited.
             return self.restart_after_exit(&node, out);
         }

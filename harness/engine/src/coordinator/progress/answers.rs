@@ -17,6 +17,7 @@ use cluster::manifest::{NodeAnswers, is_observation, operation_kind};
 use protocol::NodeId;
 use workloads::{Operation, Outcome};
 
+use super::refusals::Refusals;
 use crate::coordinator::event::Nanos;
 
 /// A function is reported as unanswered after this many of its operations have ended without an answer.
@@ -41,6 +42,7 @@ pub struct Answers {
     pub refusal: Option<Refusal>,
     /// The best response of each node, if nodes have no `status` that would show it.
     pub nodes: Option<NodeAnswers>,
+    pub refusals: Refusals,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]

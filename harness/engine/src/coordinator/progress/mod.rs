@@ -8,3 +8,4 @@ pub(crate) mod failure_detector;
 pub(crate) mod health_probe;
 pub(crate) mod host_load;
 pub(crate) mod recovery;
+pub(crate) mod refusals;

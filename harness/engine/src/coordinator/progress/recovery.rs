@@ -366,6 +366,7 @@ impl RecoveryWait {
                 .all(|node| node.process != Process::None || node.has_completed),
             absences: Box::new(nodes.absences()),
             answers: answers.nodes.clone().unwrap_or_default(),
+            refusing: answers.refusals.suspects(),
         }
     }
 }

@@ -6,9 +6,10 @@ mod attempts;
 mod sql;
 mod triggers;
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cluster::manifest::{NodeAnswers, Responses};
+use cluster::manifest::NodeAnswers;
 use protocol::NodeId;
 use workloads::Outcome;
 use workloads::generator::Generators;
@@ -159,7 +160,7 @@ impl Clients {
         let mut pending = reusing.flat_map(|it| &it.1.current);
         !self.source.is_scripted() && self.answers.is_success_awaited()
             || self.plan.trickle.is_some() && self.totals.ok < self.plan.min_ok
-            || self.missing_nodes().next().is_some()
+            || !self.missing_nodes().is_empty()
             || self.answers.nodes.is_some() && pending.any(is_slow)
     }
 
@@ -170,15 +171,22 @@ impl Clients {
 
     pub fn watch_only(&mut self, must_answer: impl Fn(&NodeId) -> bool) {
         self.answers.nodes.iter_mut().for_each(|it| it.retain(&must_answer));
+        self.answers.refusals.heal(must_answer);
     }
 
     pub fn is_a_bound_node_missing(&self) -> bool {
-        self.missing_nodes().any(|(_, it)| it.is_bound)
+        self.answers.nodes.iter().flat_map(NodeAnswers::missing).any(|(_, it)| it.is_bound)
     }
 
-    fn missing_nodes(&self) -> impl Iterator<Item = (&NodeId, &Responses)> {
-        let is_recovering = self.healed_at != Nanos::MAX && self.mode == Mode::Working;
-        self.answers.nodes.iter().filter(move |_| is_recovering).flat_map(NodeAnswers::missing)
+    /// During the recovery: the nodes that have yet to answer, or to serve like the others.
+    fn missing_nodes(&self) -> BTreeSet<&NodeId> {
+        if self.healed_at == Nanos::MAX || self.mode != Mode::Working {
+            return BTreeSet::new();
+        }
+        let mut missing = self.answers.refusals.awaited();
+        missing
+            .extend(self.answers.nodes.iter().flat_map(NodeAnswers::missing).map(|(node, _)| node));
+        missing
     }
 
     /// Whether no operation is pending or queued.
@@ -511,8 +519,10 @@ impl Clients {
     ) {
         let nodes = self.plan.nodes.len() as u64;
         let home = self.home(at, &next.operation, workload);
-        let missing =
-            self.missing_nodes().map(|(id, _)| self.plan.nodes.iter().position(|it| it == id));
+        let missing = self
+            .missing_nodes()
+            .into_iter()
+            .map(|id| self.plan.nodes.iter().position(|it| it == id));
         let missing = Vec::from_iter(missing.flatten());
 
         let client = &mut self.clients[at];

@@ -11,6 +11,7 @@ use cluster::system::test_commands::{Kind, TestCommand};
 use protocol::NodeId;
 
 use crate::coordinator::event::{Nanos, Traffic, TrafficKind};
+use crate::coordinator::progress::refusals::Refusals;
 
 /// A command that has never succeeded is retried this many times, once the other commands are
 /// served again.
@@ -58,6 +59,7 @@ pub struct CommandService {
     /// The commands' history when the drivers began, and at the last heal.
     history_at_start: BTreeMap<String, Outcomes>,
     history_at_heal: Option<BTreeMap<String, Outcomes>>,
+    refusals: Refusals,
     has_request: bool,
     has_reply: bool,
 }
@@ -112,6 +114,8 @@ impl CommandService {
         };
         if let Some(node) = node.as_ref().filter(|_| counts) {
             self.evidence.nodes.record(node, response, is_healed, false);
+            // The traffic does not show whether a request writes.
+            self.refusals.record(node, false, response);
         }
         self.has_request |= is_healed && *kind == TrafficKind::Request;
         self.has_reply |= is_healed && response > Response::Silent;
@@ -183,7 +187,8 @@ impl CommandService {
     pub fn healed(&mut self, must_answer: impl Fn(&NodeId) -> bool) {
         self.stage = Stage::Recovering;
         self.evidence.closed = self.listened.clone().unwrap_or_default();
-        self.evidence.nodes.retain(must_answer);
+        self.evidence.nodes.retain(&must_answer);
+        self.refusals.heal(must_answer);
     }
 
     /// Whether this command must be invoked again.
@@ -223,10 +228,12 @@ impl CommandService {
     pub fn is_awaited(&self, is_patient: bool) -> bool {
         let Service { repeatable, nodes, .. } = &self.evidence;
         let is_asked = |response| response > Response::NotAsked;
+        let awaits_node = nodes.missing().any(|(_, it)| is_patient || is_asked(it.after_heal))
+            || is_patient && !self.refusals.awaited().is_empty()
+            || !self.refusals.suspects().is_empty();
         repeatable.iter().any(|name| self.awaits(name))
             || self.awaits_survey(is_patient)
-            || nodes.missing().any(|(_, it)| is_patient || is_asked(it.after_heal))
-                && !repeatable.is_empty()
+            || awaits_node && !repeatable.is_empty()
     }
 
     /// Whether the nodes would be blamed if the recovery ended now.
@@ -243,6 +250,8 @@ impl CommandService {
             // No command is repeatable, so a request that came before its node had recovered was
             // never retried. Discard the evidence against the nodes.
             self.evidence.nodes.retain(|_| false);
+        } else {
+            self.evidence.refusing = self.refusals.suspects();
         }
         running.for_each(|(name, replies)| self.note_if_stuck(name, replies));
     }

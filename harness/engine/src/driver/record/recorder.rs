@@ -256,6 +256,15 @@ impl Recorder {
                     log_tail,
                 });
             }
+            Note::Shutdown(nodes) => {
+                for node in nodes {
+                    let from = self.run_dir.node_log(&node).metadata().map_or(0, |it| it.len());
+                    let own = manifest.internal.shutdowns.entry(node).or_default();
+                    if own.last().is_none_or(|it| it.to.is_some()) {
+                        own.push(cluster::manifest::Shutdown { from, to: None });
+                    }
+                }
+            }
             Note::Breach { node, kind, what } => self.breach(time, node, kind, what),
             Note::SparedSwitch(node) => manifest.internal.spared_switch = Some(node),
             Note::GuessedLeader => manifest.internal.guessed_leader = true,
@@ -301,7 +310,7 @@ impl Recorder {
                 }
                 if let Some(service) = &mut manifest.internal.service {
                     (service.lagging, service.nodes) = (recovery.lagging, recovery.answers);
-                    service.absences = recovery.absences;
+                    (service.absences, service.refusing) = (recovery.absences, recovery.refusing);
                     (service.unmet, service.down) = (recovery.failures, recovery.down);
                     service.is_late = recovery.is_extended;
                     service.were_all_running = recovery.were_all_running;
@@ -324,7 +333,13 @@ impl Recorder {
         self.track(node, incarnation, false);
         self.statuses.started(node, incarnation);
         let log = std::fs::metadata(self.run_dir.node_log(node));
-        self.logs.entry(node.clone()).or_default().start = log.map_or(0, |log| log.len());
+        let start = log.map_or(0, |log| log.len());
+        self.logs.entry(node.clone()).or_default().start = start;
+        if let Some(last) =
+            self.manifest.internal.shutdowns.get_mut(node).and_then(|it| it.last_mut())
+        {
+            last.to.get_or_insert(start);
+        }
     }
 
     /// Includes an incarnation's trace and SDK output in checkpoints.
@@ -355,9 +370,12 @@ impl Recorder {
         self.manifest.incarnations.get(node).map_or(0, |all| all.len() as u32)
     }
 
-    /// The end of the log of the node's latest incarnation.
+    /// The end of the log of the node's latest incarnation. After a stop signal, it has survived
+    /// whatever it logged earlier.
     pub fn log_tail(&self, node: &NodeId) -> Vec<String> {
-        log_tail_from(&self.run_dir.node_log(node), self.logs.get(node).map_or(0, |log| log.start))
+        let start = self.logs.get(node).map_or(0, |log| log.start);
+        let shutdown = self.manifest.internal.shutdowns.get(node).and_then(|it| it.last());
+        log_tail_from(&self.run_dir.node_log(node), shutdown.map_or(start, |it| it.from.max(start)))
     }
 
     /// Like [`Recorder::log_tail`], but a service in a restart loop has the output of its earlier starts.

@@ -6,8 +6,10 @@
 
 use std::path::Path;
 
+use cluster::host::crash_log;
 use cluster::host::guardian::ExitStatus;
 use cluster::host::panics;
+use cluster::host::stop_signal::is_orderly;
 use protocol::NodeId;
 use results::FaultEvent;
 
@@ -15,6 +17,9 @@ use super::digest::Digest;
 use super::recorder::Recorder;
 use crate::coordinator::event::{Complete, Ending, Event, Invoke, Nanos, Report};
 use crate::driver::{storage, supervised};
+
+/// The most messages of crashes that are kept for one node.
+const CRASH_MESSAGES_MAX: usize = 64;
 
 /// Records, digest, and the first failure of the records.
 pub struct Records {
@@ -101,10 +106,30 @@ impl Records {
     ) -> Event {
         let (status, culprit) = supervised::explain_exit(&self.recorder.node_dir(&node), status);
         self.recorder.incarnation(&node, incarnation, has_sent, by_us);
-        let log_tail = if by_us { Vec::new() } else { self.recorder.log_tail(&node) };
-        let excuse = || self.failure.clone().or_else(|| storage::excuse(dirs, status, &log_tail));
-        let excuse = (!by_us).then(excuse).flatten();
+        if by_us && is_orderly(status) {
+            let (excuse, log_tail) = (None, Vec::new());
+            return Event::Exited { node, incarnation, status, by_us, excuse, culprit, log_tail };
+        }
+
+        let log_tail = self.recorder.log_tail(&node);
+        if crash_log::has_crashed(status, &log_tail) {
+            self.add_crash_message(&node, &log_tail);
+        }
+        let excuse = self.failure.clone().or_else(|| storage::excuse(dirs, status, &log_tail));
         Event::Exited { node, incarnation, status, by_us, excuse, culprit, log_tail }
+    }
+
+    /// Keeps the judge from taking the report of a crash for an error that the node survived.
+    fn add_crash_message(&mut self, node: &NodeId, log_tail: &[String]) {
+        let Some(message) = crash_log::identify(log_tail) else { return };
+        self.write(|recorder| {
+            recorder.update(|manifest| {
+                let own = manifest.internal.crash_messages.entry(node.clone()).or_default();
+                if own.len() < CRASH_MESSAGES_MAX && !own.contains(&message) {
+                    own.push(message);
+                }
+            })
+        });
     }
 
     /// The first panic of the harness during this run.

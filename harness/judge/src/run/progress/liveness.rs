@@ -126,9 +126,10 @@ fn silent(manifest: &Manifest, recovery: &Recovery, silence: &Silence) -> Option
         ));
     }
 
-    // No request is repeated after a failed recovery, but the local reads go on.
-    let is_local = silence.local_ns.is_some();
-    let is_cut_short = !recovery.unmet.is_empty() && is_local && silence.proven_ns.is_some();
+    // An outage does not explain why a node ignores local reads, or is silent while a quorum answers.
+    let is_own_fault = silence.local_ns.is_some() || manifest.does_quorum_answer();
+    // No request is repeated after a failed recovery, so its wait is all that there is.
+    let is_cut_short = !recovery.unmet.is_empty() && is_own_fault && silence.proven_ns.is_some();
     let waited_ns = silence.overdue_ns.or(is_cut_short.then_some(recovery.waited_ns))?;
     let reason = format!(
         "{silence}, although it was asked for {:.0} s after the last heal",
@@ -143,13 +144,13 @@ fn silent(manifest: &Manifest, recovery: &Recovery, silence: &Silence) -> Option
     if let Some(why) = undecided {
         let reason = format!("{reason}; but {why}");
         let symptom = Symptom::unproven(manifest, scope, LIVENESS, reason);
-        return Some(Symptom { needs_quorum: !is_local, ..symptom });
+        return Some(Symptom { needs_quorum: !is_own_fault, ..symptom });
     }
 
     let were_all_running = manifest.exits.iter().all(|it| Some(it.time) < manifest.times.healed_at);
     let found =
         hung(&silence.node, reason).with_details(json!({ WERE_ALL_RUNNING: were_all_running }));
-    Some(Symptom { needs_quorum: !is_local, ..Symptom::new(manifest, scope, found) })
+    Some(Symptom { needs_quorum: !is_own_fault, ..Symptom::new(manifest, scope, found) })
 }
 
 fn unfinished_step(manifest: &Manifest) -> Option<Symptom> {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use cluster::manifest::LivenessFailure::{self, ClosedPort, RefusedOperation, UnresponsiveNode};
 use cluster::manifest::{
-    Absences, Manifest, Part, Periods, Response, Responses, Service, Unhealthy,
+    Absences, Manifest, Part, Periods, RefusingNode, Response, Responses, Service, Unhealthy,
 };
 use cluster::words::plural;
 use protocol::NodeId;
@@ -186,6 +186,23 @@ impl Shortfall {
             };
             let is_blamed = is_bound && is_built_in && do_others_answer;
             self.add(is_blamed, Some(node), UnresponsiveNode, format!("{node} {condition}"));
+        }
+
+        // Clients that are free to fail over do not show that the node owes them service.
+        for RefusingNode { node, are_writes, count } in &service.refusing {
+            if !self.blamed.contains_key(&Some(node.clone())) {
+                let requests = if *are_writes {
+                    "writes"
+                } else if has_commands {
+                    "requests"
+                } else {
+                    "reads"
+                };
+                let why = format!(
+                    "{node} served {requests} before, but refused the last {count} after the last heal, while several other nodes served them"
+                );
+                self.add(false, Some(node), RefusedOperation, why);
+            }
         }
     }
 

@@ -165,6 +165,11 @@ pub fn is_stuck_alike(hang: &Finding, manifest: &Manifest) -> bool {
     })
 }
 
+/// Whether a thread was looping when the run was stopped.
+pub fn was_stopped_in_a_loop(manifest: &Manifest) -> bool {
+    manifest.internal.stacks.iter().any(|it| it.obstacle <= Obstacle::Spin)
+}
+
 /// Says where a run that was stopped had been computing. In its single sample, a wait proves nothing.
 pub fn explain_stop(manifest: &Manifest, completed: &mut Check) {
     let mut stacks = relevant(manifest, &[]);

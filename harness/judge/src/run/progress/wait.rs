@@ -45,6 +45,13 @@ pub fn is_settled(manifest: &Manifest) -> bool {
     manifest.outcome == RunOutcome::Completed && !was_overloaded && !was_suspended
 }
 
+/// Whether the host, the test's own faults or a declaration explain a lack of progress at the end.
+pub fn is_outage_excused(manifest: &Manifest) -> bool {
+    let has_no_majority =
+        manifest.internal.needs_majority && manifest.internal.majority_lost_at.is_some();
+    !is_settled(manifest) || has_no_majority || manifest.byzantine_leader.is_some()
+}
+
 fn has_late_probes(recovery: &Recovery) -> bool {
     recovery.late_probes.saturating_mul(100) > recovery.probes.saturating_mul(LATE_PERCENT_MAX)
 }

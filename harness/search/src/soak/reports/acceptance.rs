@@ -261,6 +261,15 @@ pub fn edits(
     edits
 }
 
+/// The edits with which the known failures accept the undecided runs that saw something suspect.
+pub fn edits_for_suspicions(tally: &Tally, today: Day) -> impl Iterator<Item = Edit> {
+    tally.suspect_runs.unaccepted(tally.known(), today).map(|(signature, expired, _)| match expired
+    {
+        Some(entry) => Edit::Amend(entry, Amendment::Renewal),
+        None => Edit::Add(Suggestion::by_symptom(signature), Vec::new()),
+    })
+}
+
 fn rounded_up(rate: Rate) -> f64 {
     (rate.share() * 1e3).ceil() / 1e3
 }

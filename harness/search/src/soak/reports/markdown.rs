@@ -261,7 +261,7 @@ pub const ACCEPT_ADVICE: &str =
 
 /// The command that accepts a soak's failures.
 pub fn accept_command(summary: &Summary, folder: &Path) -> Option<String> {
-    let written = summary.known_file.as_ref().filter(|_| summary.counting().next().is_some())?;
+    let written = summary.known_file.as_ref().filter(|_| summary.has_edits)?;
     let here = std::env::current_dir().unwrap_or_default();
     let own = summary.known_source.as_ref().map(|it| shown(it.strip_prefix(here).unwrap_or(it)));
 

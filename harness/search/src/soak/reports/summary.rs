@@ -28,7 +28,7 @@ use crate::guide::ledger::sequences::SequenceCoverage;
 use crate::issue;
 use crate::known_file::Suggestion;
 use crate::known_update::{Edit, updated};
-use crate::soak::criteria::{Criteria, Outcome};
+use crate::soak::criteria::{Criteria, Extent, Outcome};
 use crate::soak::plan::Plan;
 use crate::soak::plan::Shard;
 use crate::soak::schedule::observe::Thresholds;
@@ -135,6 +135,9 @@ pub struct Summary {
     pub known_text: Option<String>,
     #[serde(skip)]
     pub known_source: Option<PathBuf>,
+    /// Whether it accepts more than that file does.
+    #[serde(skip)]
+    pub has_edits: bool,
     pub cells: Vec<CellSummary>,
     /// The number of cells without a decided run.
     pub cells_undecided: usize,
@@ -357,10 +360,13 @@ impl Summary {
         criteria: Criteria,
     ) -> Summary {
         let today = Day::of(now_unix_ms);
-        // A shard, or a stopped soak, need not have reached every cell.
-        let is_complete =
-            plan.shard == Shard::WHOLE && matches!(state, State::Ended | State::Merged);
-        let outcome = tally.outcome(today, criteria, is_complete);
+        let stopped_early = stopped_early(plan, tally.counts.runs, state);
+        let extent = match state {
+            State::Stopped | State::Interrupted if stopped_early.is_some() => Extent::Stopped,
+            State::Ended | State::Merged if plan.shard == Shard::WHOLE => Extent::Whole,
+            _ => Extent::Part,
+        };
+        let outcome = tally.outcome(today, criteria, extent);
 
         let names = Names { plan };
         let (origins, comparison) = (causes::origins(tally, today), tally.night.compare());
@@ -401,14 +407,16 @@ impl Summary {
         let mut causes = causes::all(tally, &comparison, &origins, today);
         causes.retain(|it| it.is_known || plan.base.is_none());
 
-        let edits = Vec::from_iter(
+        let mut edits = Vec::from_iter(
             groups.iter().filter(|it| it.counting > 0).flat_map(|it| it.edits.clone()),
         );
+        edits.extend(acceptance::edits_for_suspicions(tally, today));
         let is_night = plan.base.is_none() && !plan.cells.is_empty();
         Summary {
             table: Vec::new(),
             known_file: None,
             known_text: updated(&tally.known().text, &edits, now_unix_ms).filter(|_| is_night),
+            has_edits: !edits.is_empty(),
             known_source: tally.known().path.clone(),
             change: ChangeSummary::new(plan, tally, criteria, outcome),
             causes,
@@ -440,9 +448,9 @@ impl Summary {
             cpu_ms: tally.cpu_ms,
             undecided_max: criteria.undecided_max,
             undecided_reason: unproven
-                .or_else(|| criteria.unmet(tally, is_complete))
+                .or_else(|| criteria.unmet(tally, extent, today))
                 .filter(|_| outcome == Outcome::Undecided),
-            stopped_early: stopped_early(plan, tally.counts.runs, state),
+            stopped_early,
             problem: None,
             harness_failures: tally.counts.harness_failed,
             harness_failure: tally.harness_failures.as_ref().map(|set| names.example(set)),

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster::manifest::Manifest;
 use cluster::nemesis::needs::Need;
+use judge::signature::START;
 use judge::triage::finding::StoredFinding;
 use judge::{OK_UNDER_FAULTS, signature};
 use results::coverage::Coverage;
@@ -16,9 +17,6 @@ use crate::findings::{self, masked};
 use crate::run::page::THRESHOLDS_STAT;
 use crate::run::{Finished, RunResult};
 use crate::soak::store::log::{Experiment, FaultTally, Omitted, Record};
-
-/// The check name under which a run is undecided if its nodes never served.
-const START: &str = "start";
 
 /// The size of a record's further findings. A line of the log must stay below its limit.
 const FURTHER_BYTES_MAX: usize = 400_000;
@@ -122,6 +120,7 @@ impl Place {
             last_burst: Default::default(),
             refused: BTreeSet::new(),
             hang: None,
+            suspicions: Vec::new(),
             new_states: None,
             is_starved: false,
             base: None,
@@ -168,7 +167,9 @@ pub fn record_in(
         RunResult::Judged(verdict) => verdict,
         RunResult::NeverServed(why) | RunResult::Unsupported(why) => {
             let undecided = vec![START.to_owned()];
-            return Record { undecided, ..place.record(Overall::Unknown, why.clone()) };
+            let is_suspect = matches!(result, RunResult::NeverServed(_));
+            let suspicions = Vec::from_iter(is_suspect.then(|| judge::suspicion(START, None, why)));
+            return Record { undecided, suspicions, ..place.record(Overall::Unknown, why.clone()) };
         }
     };
 
@@ -201,6 +202,7 @@ pub fn record_in(
             .map(|(source, _)| source.clone())
             .collect(),
         hang: verdict.checks.iter().find_map(hang_of),
+        suspicions: judge::suspicions(verdict),
         exercised: coverage.map(|it| it.counts),
         p99_ms: number("latency_ms_p99"),
         outage_ms: number("outage_ms"),

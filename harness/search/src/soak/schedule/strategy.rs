@@ -25,6 +25,7 @@ use crate::executor::{self, Strategy};
 use crate::guide::{Origin, Proposal, Search};
 use crate::known_file::today;
 use crate::run::{FileStamps, RunResult, is_scripted, storage_problem};
+use crate::soak::criteria::Extent;
 use crate::soak::reports::summary::{Problem, State, Summary};
 use crate::soak::store::log::{AttributionRecord, Omitted, Record};
 use crate::soak::store::{self, FirstFailure, Store};
@@ -209,7 +210,7 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         // Retries come late, because most earlier failures recur without them.
         let plan = self.store.plan();
         let is_late = left.is_some_and(|(left, length)| left < length.0 / 4)
-            && self.setup.criteria.unmet(self.store.tally(), false).is_none();
+            && self.setup.criteria.unmet(self.store.tally(), Extent::Part, today()).is_none();
         let may_retry = !self.is_shrinking && self.extra.is_none() && plan.base.is_none();
         let retry = ((is_late || is_last) && may_retry)
             .then(|| self.retries.next(self.store.tally(), plan, |cell| self.setup.budget(cell)));

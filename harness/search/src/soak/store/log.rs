@@ -110,6 +110,9 @@ pub struct Record {
     /// For an undecided run: where a node loops or waits, as `in FUNCTION`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub hang: Option<String>,
+    /// The undecided checks that saw something suspect, and did not merely test too little.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub suspicions: Vec<StoredFinding>,
     /// The soak's CPU time since its previous record; `None` in older records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_ms: Option<u64>,

@@ -91,7 +91,7 @@ mod tests {
 
     use super::*;
     use crate::guide::Origin;
-    use crate::soak::criteria::Criteria;
+    use crate::soak::criteria::{Criteria, Extent};
     use crate::soak::plan::{Shard, tests::plan};
     use crate::soak::store::log::FaultTally;
     use crate::soak::tally::Tally;
@@ -123,7 +123,7 @@ mod tests {
         for (record, times) in runs {
             (0..*times).for_each(|_| tally.add(record, ""));
         }
-        criteria.unmet(&tally, false).is_none()
+        criteria.unmet(&tally, Extent::Part, judge::triage::known::Day::of(0)).is_none()
     }
 
     fn passes(runs: &[(Record, usize)]) -> bool {
@@ -135,7 +135,12 @@ mod tests {
         let mut tally = Tally::new(2, Default::default());
         let stopped = Record { undecided: vec!["completed".into()], ..record(0, Unknown, &[]) };
         [missed(), stopped].into_iter().chain(vec![tested(); 18]).for_each(|it| tally.add(&it, ""));
-        assert!(DEFAULTS.unmet(&tally, false).unwrap().contains("most often completed"));
+        assert!(
+            DEFAULTS
+                .unmet(&tally, Extent::Part, judge::triage::known::Day::of(0))
+                .unwrap()
+                .contains("most often completed")
+        );
     }
 
     #[test]

@@ -1,7 +1,7 @@
 use judge::testing::{entries, known};
 use proptest::prelude::*;
 
-use super::super::criteria::{Criteria, Outcome};
+use super::super::criteria::{Criteria, Extent, Outcome};
 use super::*;
 use crate::soak::testing::{DEFAULTS, failed, record};
 
@@ -19,7 +19,7 @@ fn the_outcome_follows_from_verdicts_and_known_failures() {
     let (before, after) = (Day::of(1_801_396_800_000), Day::of(1_801_483_200_000));
     let valid: Vec<Record> = (0..99).map(|run| record(run, Valid, &[])).collect();
     let with = |more: &[Record]| tally(&[&valid[..], more].concat());
-    let outcome = |more: &[Record]| with(more).outcome(before, DEFAULTS, false);
+    let outcome = |more: &[Record]| with(more).outcome(before, DEFAULTS, Extent::Part);
     assert_eq!(outcome(&[]), Outcome::Passed);
     assert_eq!(outcome(&[record(99, Unknown, &[])]), Outcome::Passed, "1 of 100");
     let two = [record(99, Unknown, &[]), record(100, Unknown, &[])];
@@ -28,14 +28,22 @@ fn the_outcome_follows_from_verdicts_and_known_failures() {
     let known = record(99, Violation, &["a"]);
     assert_eq!(outcome(std::slice::from_ref(&known)), Outcome::Passed);
     assert_eq!(
-        with(std::slice::from_ref(&known)).outcome(after, DEFAULTS, false),
+        with(std::slice::from_ref(&known)).outcome(after, DEFAULTS, Extent::Part),
         Outcome::Failed,
         "for too long"
     );
     let new = record(100, Violation, &["a", "b"]);
     assert_eq!(outcome(&[known, new]), Outcome::Failed);
-    assert_eq!(tally(&[]).outcome(before, DEFAULTS, false), Outcome::Undecided, "nothing was run");
-    assert_eq!(with(&[]).outcome(before, DEFAULTS, true), Outcome::Undecided, "two cells of three");
+    assert_eq!(
+        tally(&[]).outcome(before, DEFAULTS, Extent::Part),
+        Outcome::Undecided,
+        "nothing was run"
+    );
+    assert_eq!(
+        with(&[]).outcome(before, DEFAULTS, Extent::Whole),
+        Outcome::Undecided,
+        "two cells of three"
+    );
 }
 
 fn on(version: &str, run: u64, verdict: Overall, violated: &[&str]) -> Record {
@@ -44,7 +52,7 @@ fn on(version: &str, run: u64, verdict: Overall, violated: &[&str]) -> Record {
 
 fn outcome_on(tally: &mut Tally, version: &str) -> Outcome {
     tally.night.current = vec![version.to_owned()];
-    tally.outcome(Day::of(0), DEFAULTS, false)
+    tally.outcome(Day::of(0), DEFAULTS, Extent::Part)
 }
 
 #[test]
@@ -85,7 +93,8 @@ fn runs_of_an_earlier_version_do_not_pass_the_current_one() {
     let mut tally = tally(&[on("old", 0, Overall::Valid, &[])]);
     assert_eq!(outcome_on(&mut tally, "new"), Outcome::Undecided);
     tally.add(&on("new", 1, Overall::Valid, &[]), "default");
-    let with_min = |runs_min| tally.outcome(Day::of(0), Criteria { runs_min, ..DEFAULTS }, false);
+    let with_min =
+        |runs_min| tally.outcome(Day::of(0), Criteria { runs_min, ..DEFAULTS }, Extent::Part);
     assert_eq!([1, 2].map(with_min), [Outcome::Passed, Outcome::Undecided]);
 }
 
@@ -95,7 +104,7 @@ fn a_known_failure_hides_no_undecided_check() {
         let run =
             Record { undecided: vec![check.to_owned()], ..record(0, Overall::Violation, &["a"]) };
         let runs = [run, record(1, Overall::Valid, &[])];
-        assert_eq!(tally(&runs).outcome(Day::of(0), DEFAULTS, false), expected);
+        assert_eq!(tally(&runs).outcome(Day::of(0), DEFAULTS, Extent::Part), expected);
     }
 }
 
@@ -105,7 +114,7 @@ fn a_soak_is_undecided_if_known_failures_left_most_runs_untested() {
     let open = |run, check: &str| Record { undecided: vec![check.to_owned()], ..known(run) };
     let cut = |run| Record { cut_short: true, ..known(run) };
     let passes = |criteria: Criteria, runs: &[Record]| {
-        tally(runs).outcome(Day::of(0), criteria, false) == Outcome::Passed
+        tally(runs).outcome(Day::of(0), criteria, Extent::Part) == Outcome::Passed
     };
     for untested in [cut(0), open(0, "vacuity"), open(0, "completed")] {
         assert!(passes(DEFAULTS, &[untested.clone(), known(1)]));
@@ -115,7 +124,7 @@ fn a_soak_is_undecided_if_known_failures_left_most_runs_untested() {
         assert!(passes(Criteria { undecided_max: 1.0, ..DEFAULTS }, &most));
     }
     let cells = [known(0), Record { cell: 1, ..known(1) }, Record { cell: 2, ..cut(2) }];
-    assert_eq!(tally(&cells).outcome(Day::of(0), DEFAULTS, true), Outcome::Undecided);
+    assert_eq!(tally(&cells).outcome(Day::of(0), DEFAULTS, Extent::Whole), Outcome::Undecided);
 }
 
 #[test]

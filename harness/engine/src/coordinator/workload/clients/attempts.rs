@@ -10,7 +10,7 @@
 //!
 //! Invariant: an operation completes as `fail` only if none of its attempts can have taken effect.
 
-use cluster::manifest::{Response, is_observation};
+use cluster::manifest::{Response, is_observation, may_write, operation_kind};
 use protocol::NodeId;
 use protocol::any::AnyReply;
 use protocol::message::Reply;
@@ -174,11 +174,17 @@ impl Clients {
         now: Nanos,
         workload: &Generators,
     ) {
-        if let Some((nodes, current)) =
-            self.answers.nodes.as_mut().zip(self.clients[at].current.as_ref())
-        {
+        let Some(current) = &self.clients[at].current else { return };
+        let node = &self.plan.nodes[current.node];
+        if let Some(nodes) = &mut self.answers.nodes {
             let is_bound = workload.home(at, self.plan.nodes.len(), false).is_some();
-            nodes.record(&self.plan.nodes[current.node], response, now >= self.healed_at, is_bound);
+            nodes.record(node, response, now >= self.healed_at, is_bound);
+        }
+
+        // A script cannot ask a node again.
+        if !self.source.is_scripted() {
+            let is_write = may_write(operation_kind(current.operation.f, &current.operation.value));
+            self.answers.refusals.record(node, is_write, response);
         }
     }
 

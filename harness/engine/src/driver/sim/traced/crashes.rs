@@ -29,7 +29,12 @@ impl Traced {
     /// Records the crash that led to a node's exit. The rules for exits then judge it, even if the
     /// process was the child of a shell or a supervisor.
     pub(super) fn attribute_crash(&mut self, exited: &Event, crash: Option<tracer::Crash>) {
-        let Event::Exited { node, incarnation, status, by_us: false, .. } = exited else { return };
+        let Event::Exited { node, incarnation, status, by_us, log_tail, .. } = exited else {
+            return;
+        };
+        if *by_us && !crash_log::has_crashed(*status, log_tail) {
+            return;
+        }
         let Some(crash) = crash.filter(|it| has_caused(it, *status, self.sim.now)) else { return };
 
         let (time, crash) = (crash.time, of_node(node, *incarnation, crash));
@@ -51,13 +56,14 @@ impl Traced {
     fn record_child_crash(&mut self, at: usize, mut child: tracer::ChildCrash) {
         // Without a frame of the product, only a fatal signal or the runtime's report shows a crash.
         let has_place = !child.crash.place.is_empty();
+        let mut was_survived = false;
         if let (Exit::Code(code), false) = (child.crash.exit, has_place) {
             if crash_log::is_crash(code, &child.stderr, Duration::from_nanos(child.silence)) {
                 child.crash.signal = 0;
             } else if child.crash.signal == 0 {
                 return;
             } else {
-                child.is_of_server = false;
+                was_survived = true;
             }
         }
 
@@ -66,42 +72,56 @@ impl Traced {
             true => self.sim.records.recorder.log_tail(&node.id),
             false => crash_log::excerpt(&child.stderr),
         };
+        let excuse = match was_survived {
+            true => Some("it handled the signal, and exited without a crash report"),
+            false => self.excuse(node, &child, &log_tail),
+        };
+        let doubt = excuse.is_none().then(|| self.doubt(&child)).flatten();
         let record = ChildCrash {
             time: child.crash.time,
-            excuse: self.excuse(node, &child, &log_tail),
+            is_undecided: doubt.is_some(),
+            excuse: excuse.map(str::to_owned).or(doubt),
             crash: of_node(&node.id, node.incarnation, child.crash.clone()),
             executable: child.executable,
             log_tail,
         };
         add(&mut self.sim.records, record);
 
-        if child.is_of_server {
+        if child.is_of_server && !was_survived {
             self.nodes[at].child_crash = Some(child.crash);
         }
     }
 
     /// Why the crash of a child process is no finding.
-    fn excuse(&self, node: &Node, child: &tracer::ChildCrash, log: &[String]) -> Option<String> {
+    fn excuse(
+        &self,
+        node: &Node,
+        child: &tracer::ChildCrash,
+        log: &[String],
+    ) -> Option<&'static str> {
+        if child.was_sent {
+            return Some("another process sent the signal");
+        }
         let status = status_of(&child.crash);
-        let excuse = if !child.is_of_server {
-            Some("it is not known to run the server's own code")
-        } else if child.was_sent {
-            Some("another process sent the signal")
-        } else if node.is_terminating {
-            Some("its node was being stopped")
-        } else {
-            self.sim.coordinator.excuse_for_child(&node.id, status, log)
-        };
+        self.sim.coordinator.excuse_for_crash(&node.id, status, log, node.is_terminating)
+    }
 
+    /// Why a crash without an excuse may still not be the server's fault.
+    fn doubt(&self, child: &tracer::ChildCrash) -> Option<String> {
+        if !child.is_of_server {
+            return Some("it is not known to run the server's own code".to_owned());
+        }
         let directories = [self.sim.launcher.run_dir.path(), self.sim.scratch.path()];
-        excuse.map(str::to_owned).or_else(|| storage::excuse(&directories, status, &[]))
+        storage::excuse(&directories, status_of(&child.crash), &[])
     }
 }
 
 /// Records a crash, unless it repeats one or the list is full.
 fn add(records: &mut Records, new: ChildCrash) {
     let known = records.recorder.manifest().internal.child_crashes.iter();
-    let mut alike = known.filter(|it| it.excuse.is_some() == new.excuse.is_some());
+    let mut alike = known.filter(|it| {
+        it.excuse.is_some() == new.excuse.is_some() && it.is_undecided == new.is_undecided
+    });
     // Assertions share the function that aborts.
     let message =
         |it: &ChildCrash| Some(crash_log::identify(&it.log_tail)?.replace(char::is_numeric, ""));

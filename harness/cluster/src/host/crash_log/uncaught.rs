@@ -1,0 +1,204 @@
+//! Finds the errors that a runtime or a sanitizer reports while the node goes on running.
+//!
+//! A thread that dies takes its work with it, and nothing else may show that. Only a runtime's own
+//! words count, because a server also logs the stack traces of exceptions that it has caught.
+
+use super::memory_fault::names_fault;
+use super::{PANIC_PREFIXES, Race, java};
+
+/// Python prints a traceback at most this many lines after the words that say whose it is.
+const HEADER_LINES: u32 = 8;
+
+/// Python's words for a dead thread of `_thread`, and for a dead task of asyncio.
+const PYTHON_DEATHS: [&str; 2] =
+    ["Exception ignored in thread started by", "Task exception was never retrieved"];
+/// Those of Ruby's threads, and of Node.js's promises.
+const OTHER_DEATHS: [&str; 2] =
+    ["terminated with exception (report_on_exception", "UnhandledPromiseRejectionWarning: Error"];
+/// The sanitizers whose reports prove undefined behaviour. [`Race`] reads those of races.
+const SANITIZERS: [&str; 3] =
+    ["ERROR: AddressSanitizer: ", "ERROR: HWAddressSanitizer: ", "WARNING: MemorySanitizer: "];
+/// The last words of a C or C++ process, and a shell's words for them.
+const PROCESS_DEATHS: [&str; 4] =
+    [": Assertion `", "terminate called ", "Segmentation fault", "Aborted (core dumped)"];
+/// What a thread gets if a shutdown interrupts it, or closes its connection or its channel.
+const DISCONNECTIONS: [&str; 15] = [
+    "Interrupt",
+    "Closed",
+    "RejectedExecution",
+    "Cancel",
+    "java.net.",
+    "EOFException",
+    "EOFError",
+    "UnexpectedEof",
+    "Connection reset",
+    "Connection refused",
+    "Broken pipe",
+    "Bad file descriptor",
+    "RecvError",
+    "SendError",
+    "after interpreter shutdown",
+];
+
+/// What a report shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Uncaught {
+    /// A thread or a task has died, or a sanitizer has seen undefined behaviour.
+    Error,
+    /// A process may have crashed. The node may also be quoting such words.
+    Process,
+    /// A leak, a possible deadlock or a lack of threads, which may be harmless or the host's fault.
+    Hazard,
+}
+
+/// Reads a log line by line.
+#[derive(Default)]
+pub struct UncaughtReader {
+    /// The last line that is not blank.
+    previous: String,
+    /// For how many more lines a Python traceback would be that of a dead thread.
+    header_lines: u32,
+}
+
+impl UncaughtReader {
+    /// The report that begins in this line, and its text so far. A record in JSON has all of it.
+    pub fn read(&mut self, line: &str) -> Option<(Uncaught, String)> {
+        let found = match java::uncaught(&self.previous, line) {
+            Some(trace) if trace.contains("native thread") => Some((Uncaught::Hazard, trace)),
+            Some(trace) => Some((Uncaught::Error, trace)),
+            None => self.kind_of(line).map(|kind| (kind, line.to_owned())),
+        };
+
+        self.header_lines = match found {
+            Some(_) => 0,
+            None if is_python_header(line) => HEADER_LINES,
+            None => self.header_lines.saturating_sub(1),
+        };
+        if !line.trim().is_empty() {
+            line.clone_into(&mut self.previous);
+        }
+        found
+    }
+
+    fn kind_of(&self, line: &str) -> Option<Uncaught> {
+        let has = |markers: &[&str]| markers.iter().any(|it| line.contains(it));
+        let is_python = self.header_lines > 0 && line.contains("Traceback (most recent call last)");
+        let is_rust = line.contains(" panicked at ") && line.contains("thread '");
+
+        if is_python || is_rust || has(&OTHER_DEATHS) || has(&SANITIZERS) || is_undefined(line) {
+            Some(Uncaught::Error)
+        } else if Race::is_suggested(line) || line.contains("ERROR: LeakSanitizer: ") {
+            Some(Uncaught::Hazard)
+        } else if has(&PROCESS_DEATHS) || is_go_panic(line) {
+            Some(Uncaught::Process)
+        } else {
+            None
+        }
+    }
+}
+
+impl Uncaught {
+    /// Whether the lines of a report show that the program caught the error itself. Go's runtime
+    /// follows a panic with a stack, and never takes that from `debug.Stack`.
+    pub fn was_caught(report: &[String]) -> bool {
+        let mut stack = report.iter().skip_while(|it| !it.starts_with("goroutine "));
+        is_go_panic(&report[0]) && stack.nth(1).is_none_or(|it| it.starts_with("runtime/debug."))
+    }
+}
+
+/// Whether an error says that a thread was interrupted, or lost its connection or its channel.
+pub fn is_disconnection(error: &str) -> bool {
+    let is_defect = || names_fault(error) || error.to_lowercase().contains("assert");
+    DISCONNECTIONS.iter().any(|it| error.contains(it)) && !is_defect()
+}
+
+/// The JVM quotes the name of the thread, and Python does not.
+fn is_python_header(line: &str) -> bool {
+    let of_threading = line.contains("Exception in thread ") && line.trim_end().ends_with(':');
+    of_threading || PYTHON_DEATHS.iter().any(|it| line.contains(it))
+}
+
+fn is_go_panic(line: &str) -> bool {
+    PANIC_PREFIXES.iter().any(|prefix| line.starts_with(prefix))
+}
+
+/// UndefinedBehaviorSanitizer prints `FILE:LINE:COLUMN: runtime error: …`. Go's logger puts no column
+/// before a panic that was recovered.
+pub(super) fn is_undefined(line: &str) -> bool {
+    if !line.contains("runtime error: ") {
+        return false;
+    }
+    let line = super::without_colour(line);
+    let Some((before, _)) = line.split_once(": runtime error: ") else { return false };
+
+    let is_number = |text: &str| text.parse::<u32>().is_ok();
+    match Vec::from_iter(before.rsplitn(3, ':'))[..] {
+        [column, line, file] => {
+            is_number(column) && is_number(line) && file.ends_with(char::is_alphabetic)
+        }
+        _ => before.ends_with("<unknown>"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const TRACEBACK: &str =
+        "Traceback (most recent call last):\n  File \"a.py\", line 1\nKeyError: 7";
+
+    fn reports(log: &str) -> Vec<Uncaught> {
+        let mut reader = UncaughtReader::default();
+        log.lines().filter_map(|line| Some(reader.read(line)?.0)).collect()
+    }
+
+    #[test]
+    fn every_error_that_ends_a_thread_is_a_report() {
+        for log in [
+            "thread 'a' (7) panicked at a.rs:1:2:\ngap",
+            "Exception in thread \"a\" org.opentest4j.AssertionFailedError: 1\n\tat a.B.c(B.java:3)",
+            "Exception in thread \"a\" java.lang.StackOverflowError",
+            "ERROR Uncaught exception in thread a\njava.lang.NullPointerException",
+            &format!("Exception in thread Thread-1 (apply):\nINFO elected\n{TRACEBACK}"),
+            &format!("Task exception was never retrieved\nfuture: <Task>\n{TRACEBACK}"),
+            "#<Thread:0x1 a.rb:1 run> terminated with exception (report_on_exception is true):",
+            "a.c:3:5: runtime error: signed integer overflow",
+            "\x1b[1ma.c:3:5:\x1b[1m\x1b[31m runtime error: \x1b[0mload of null pointer",
+            "==1==ERROR: AddressSanitizer: heap-use-after-free on address 0x6",
+        ] {
+            assert_eq!(reports(log), [Uncaught::Error], "{log}");
+        }
+    }
+
+    #[test]
+    fn an_error_that_was_caught_is_none() {
+        for log in [
+            &format!("ERROR:root:a request failed\n{TRACEBACK}"),
+            "WARN a request failed\njava.lang.AssertionError\n\tat a.B.c(B.java:3)",
+            "main.go:12: runtime error: index out of range [3] with length 0",
+            "12:30:05: runtime error: index out of range [3] with length 0",
+            "http: panic serving 10.0.0.1:7: runtime error: gap",
+            "WARN the peer panicked at startup",
+        ] {
+            assert_eq!(reports(log), [], "{log}");
+        }
+        let twice = format!("Exception in thread a:\n{TRACEBACK}\n{TRACEBACK}");
+        assert_eq!(reports(&twice).len(), 1);
+    }
+
+    #[test]
+    fn a_report_that_proves_nothing_is_kept_apart() {
+        let threads =
+            "Exception in thread \"a\" java.lang.OutOfMemoryError: unable to create native thread";
+        for log in [threads, "WARNING: ThreadSanitizer: lock-order-inversion (potential deadlock)"]
+        {
+            assert_eq!(reports(log), [Uncaught::Hazard], "{log}");
+        }
+        assert_eq!(reports("run.sh: line 3: 7 Segmentation fault ./a"), [Uncaught::Process]);
+
+        let panic =
+            |call: &str| ["panic: gap", "", "goroutine 1 [running]:", call].map(String::from);
+        assert!(Uncaught::was_caught(&panic("runtime/debug.Stack()")));
+        assert!(!Uncaught::was_caught(&panic("main.apply()")));
+    }
+}
