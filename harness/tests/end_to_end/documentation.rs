@@ -92,6 +92,20 @@ fn links_and_mentioned_pages_exist() {
 }
 
 #[test]
+fn each_excuse_names_a_test_that_exists() {
+    let page = std::fs::read_to_string(root().join("docs/reference/checks.md")).unwrap();
+    let section = page.split("\n## ").find(|it| it.starts_with("Excuses\n")).unwrap();
+    let sources = text_files(&root().join("harness"));
+
+    let rows = Vec::from_iter(section.lines().filter(|it| it.starts_with("| ")).skip(1));
+    assert!(!rows.is_empty());
+    for row in rows {
+        let test = format!("fn {}(", row.rsplit('`').nth(1).unwrap());
+        assert!(sources.iter().any(|(_, text)| text.contains(&test)), "{row}");
+    }
+}
+
+#[test]
 fn the_summary_lists_every_page() {
     let docs = root().join("docs");
     let summary = std::fs::read_to_string(docs.join("SUMMARY.md")).unwrap();

@@ -68,6 +68,11 @@ impl ExitRule {
         nodes.iter().filter_map(rule).collect()
     }
 
+    #[cfg(test)]
+    pub fn may_exit() -> ExitRule {
+        ExitRule { may_exit: true, ..ExitRule::default() }
+    }
+
     /// Whether the container's restart policy covers this exit.
     fn restarts(self, status: ExitStatus, is_startup: bool) -> bool {
         let Some(policy) = self.restart else { return false };

@@ -5,6 +5,7 @@ use workloads::generator::Generators;
 use workloads::{Keys, Settings};
 
 mod auditor;
+mod exits;
 mod extension;
 mod failure_detector;
 mod overlap;
