@@ -6,6 +6,8 @@
 mod kraft;
 mod ratis;
 
+use std::collections::BTreeSet;
+
 use protocol::NodeId;
 
 use super::{End, Grant, Line, Says};
@@ -17,13 +19,14 @@ const LINE_BYTES_MAX: usize = 16 << 10;
 const SPLIT_TERM: u64 = 5;
 const LOGGERS: [&str; 3] = ["agent.server.raft", "nomad.raft", "storage.raft"];
 
-pub fn parse(library: Library, text: &str) -> Option<Line> {
+/// `known` are the members of the configurations that the log had before this line.
+pub fn parse(library: Library, text: &str, known: &BTreeSet<String>) -> Option<Line> {
     match library {
         _ if text.len() > LINE_BYTES_MAX => None,
         Library::EtcdRaft => etcd_raft(text),
         Library::RaftRs => raft_rs(text),
         Library::HashicorpRaft => hashicorp_raft(text),
-        Library::Ratis => ratis::parse(text),
+        Library::Ratis => ratis::parse(text, known),
         Library::Kraft => kraft::parse(text),
     }
 }
@@ -38,7 +41,10 @@ pub fn is_unreadable(text: &str) -> bool {
 pub fn recognise(text: &str) -> Option<Library> {
     [Library::RaftRs, Library::EtcdRaft, Library::HashicorpRaft, Library::Ratis, Library::Kraft]
         .into_iter()
-        .find(|it| parse(*it, text).is_some_and(|line| line.own.is_some() || line.logger.is_some()))
+        .find(|it| {
+            let line = parse(*it, text, &BTreeSet::new());
+            line.is_some_and(|line| line.own.is_some() || line.logger.is_some())
+        })
 }
 
 /// The sender in etcd's `received a MsgAppResp message with higher term from 3`.
@@ -51,6 +57,7 @@ fn etcd_raft(text: &str) -> Option<Line> {
         let mut line = start(rest, etcd_group(text))?;
         line.own = Some(id(word(rest))?);
         line.peers = ids(after(rest, "[peers: [")?.split(']').next()?);
+        line.members.clone_from(&line.peers);
         line
     } else if let Some(rest) = after(text, " switched to configuration voters=(") {
         // Before etcd 3.7, these ids are decimal.
@@ -58,7 +65,7 @@ fn etcd_raft(text: &str) -> Option<Line> {
         let decimal =
             voters.split(' ').map(|it| number(it).map(|it| NodeId::new(format!("{it:x}"))));
         let peers = decimal.collect::<Option<_>>().unwrap_or_else(|| ids(voters));
-        Line { own: Some(id_before(text, " switched to")?), peers, ..bare(None, Says::Configures) }
+        Line { own: Some(id_before(text, " switched to")?), ..configuration(peers) }
     } else {
         etcd_election(text).or_else(|| conflict(text))?
     };
@@ -125,10 +132,7 @@ fn raft_rs(text: &str) -> Option<Line> {
     } else if text.contains("newRaft") {
         start(text, group())?
     } else if text.contains("switched to configuration") {
-        Line {
-            peers: ids(after(text, "voters: {")?.split('}').next()?),
-            ..bare(None, Says::Configures)
-        }
+        configuration(ids(after(text, "voters: {")?.split('}').next()?))
     } else {
         conflict(text)?
     };
@@ -173,7 +177,12 @@ fn hashicorp_raft(text: &str) -> Option<Line> {
 }
 
 fn bare(term: Option<u64>, says: Says) -> Line {
-    Line { own: None, group: None, logger: None, term, peers: Vec::new(), says }
+    let (peers, members) = (Vec::new(), Vec::new());
+    Line { own: None, group: None, logger: None, term, peers, members, says }
+}
+
+fn configuration(members: Vec<NodeId>) -> Line {
+    Line { peers: members.clone(), members, ..bare(None, Says::Configures) }
 }
 
 /// The answer of a replica whose line shows only its `votedFor`.

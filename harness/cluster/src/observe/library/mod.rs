@@ -31,6 +31,8 @@ pub struct Line {
     pub term: Option<u64>,
     /// The other replicas that it names.
     pub peers: Vec<NodeId>,
+    /// Those of `peers` that it lists as members of a configuration.
+    pub members: Vec<NodeId>,
     pub says: Says,
 }
 

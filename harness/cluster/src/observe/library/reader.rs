@@ -5,6 +5,8 @@
 //! `--force-new-cluster`, and old releases that log a node as the leader merely because its reply
 //! had a higher term.
 
+use std::collections::BTreeSet;
+
 use protocol::NodeId;
 
 use super::{Line, Says, formats};
@@ -25,16 +27,20 @@ pub struct Reader {
     forced: Forced,
     /// The node whose reply had a higher term. Until 3.2, etcd then logs it as the leader.
     replier: Option<NodeId>,
+    /// The members of the configurations so far.
+    members: BTreeSet<String>,
 }
 
 impl Reader {
     pub fn read(&mut self, library: Library, text: &str) -> Option<Line> {
-        let Some(line) = formats::parse(library, text) else {
+        let Some(line) = formats::parse(library, text, &self.members) else {
             if library == Library::EtcdRaft {
                 self.note(text);
             }
             return None;
         };
+
+        self.members.extend(line.members.iter().map(|it| it.as_str().to_owned()));
 
         // A forced cluster ends with the next start, or once other members have joined it.
         let has_peer = line.peers.iter().any(|it| Some(it) != line.own.as_ref());

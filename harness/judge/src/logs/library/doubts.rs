@@ -39,11 +39,15 @@ impl Group<'_> {
             return self.doubt(record, "the lines show a violation, but go back in time here, as those of two clusters would: sort them");
         }
 
+        let lines = self.members.values().flatten().map(|it| &it.line);
+        let configured = BTreeSet::from_iter(lines.flat_map(|it| &it.members));
         for (invariant, finding) in Invariant::ALL.into_iter().zip(&judged.findings) {
             for violation in &finding.violations {
                 self.check_wholeness(judged, violation, nodes)?;
                 if self.library == Library::HashicorpRaft {
                     self.check_identity(judged, invariant, violation)?;
+                } else {
+                    self.check_names(judged, violation, &configured)?;
                 }
             }
         }
@@ -85,6 +89,36 @@ impl Group<'_> {
             });
             if record.is_cut || is_headless {
                 return self.doubt(record, "this line shows a violation, but may be truncated: if it is whole, end it with a newline");
+            }
+        }
+        Ok(())
+    }
+
+    /// An id that no configuration has may be a misread part of its line, and so a second name of a member.
+    fn check_names(
+        &self,
+        judged: &Judged<'_>,
+        violation: &Violation,
+        configured: &BTreeSet<&NodeId>,
+    ) -> Result<(), String> {
+        // These two log a configuration so rarely that most excerpts lack it. Their ids are plain
+        // numbers, which cannot take in a part of the logger's prefix.
+        if configured.is_empty() && matches!(self.library, Library::EtcdRaft | Library::RaftRs) {
+            return Ok(());
+        }
+
+        for witness in &violation.events {
+            let record = judged.source(witness);
+            let candidate = match &record.line.says {
+                Says::Answers { grant: Some(grant), .. } => Some(&grant.candidate),
+                Says::Counts(_) => record.line.own.as_ref(),
+                _ => None,
+            };
+            let mut named = [&witness.node].into_iter().chain(candidate);
+            if let Some(stranger) = named.find(|it| !configured.contains(it)) {
+                return self.doubt(record, &format!(
+                    "this line shows a violation, but no logged configuration has the id `{stranger}`: if it is a member, add the logs from its start on"
+                ));
             }
         }
         Ok(())

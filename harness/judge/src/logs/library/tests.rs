@@ -336,3 +336,59 @@ fn kraft_shows_leaders_and_votes_in_the_formats_of_several_releases() {
     let restarted = node(2, &[start, vote]) + &node(2, &[start, again]).replace(" 03:01", " 03:02");
     expect(Library::Kraft, &[winner, restarted], Violation, "election-safety");
 }
+
+#[test]
+fn the_leader_of_kafka_3_8_is_its_id_and_not_its_address() {
+    let logs = |leader: &str| {
+        let line = |id: u32, state: &str| {
+            log(
+                1,
+                &format!(
+                    "[RaftManager id={id}] Completed transition to {state} from Voted(epoch=4)"
+                ),
+            )
+        };
+        let follower = format!("FollowerState(epoch=4, leader={leader} voters=[1, 2, 3])");
+        [line(1, "Leader(localId=1, epoch=4)"), line(2, &follower)]
+    };
+
+    for host in ["10.0.0.1", "3.kafka.local", "kafka-3", "::1"] {
+        let leader = |id: u32| format!("{host}:9093 (id: {id} rack: null)");
+        expect(Library::Kraft, &logs(&leader(1)), Valid, "term 4: 1");
+        expect(Library::Kraft, &logs(&leader(3)), Violation, "term 4: 1 and 3");
+    }
+    expect(Library::Kraft, &logs("10,"), Unknown, "no logged configuration has the id `10`");
+}
+
+#[test]
+fn an_id_of_ratis_ends_the_prefix_of_any_logger() {
+    const START: &str =
+        "start as a follower, conf=-1: peers:[om-1|[::1]:1, om-2|b:1]|listeners:[], old=null";
+    const WINS: &str = "changes role from CANDIDATE to LEADER at term 4 for changeToLeader";
+    const FOLLOWS: &str = "change Leader from null to om-1 at term 4 for appendEntries";
+
+    for prefix in ["|INFO|Division|", "Division:", "Division-", "[main]", "Division#011", "x,"] {
+        let node = |id: &str, messages: &[&str]| {
+            let line = |it: &&str| format!("{prefix}{id}@group-0A: {it}");
+            log(1, &Vec::from_iter(messages.iter().map(line)).join("; "))
+        };
+        let (winner, follower) = (node("om-1", &[START, WINS]), node("om-2", &[START, FOLLOWS]));
+        expect(Library::Ratis, &[winner.clone(), follower], Valid, "term 4: om-1");
+        expect(Library::Ratis, &[winner, node("om-2", &[START, WINS])], Violation, "om-1 and om-2");
+
+        let excerpts = [node("om-1", &[WINS, FOLLOWS]), node("om-2", &[FOLLOWS])];
+        assert_ne!(judge(Library::Ratis, &excerpts).unwrap().verdict, Violation, "{prefix}");
+    }
+}
+
+#[test]
+fn an_accused_node_must_be_in_a_logged_configuration() {
+    let logs = |voters: &str| {
+        let follower = format!(
+            "1b switched to configuration voters=({voters}); raft.node: 1b elected leader 1c at term 12"
+        );
+        [log(1, WINNER), log(1, &follower)]
+    };
+    expect(EtcdRaft, &logs("1a 1b 1c"), Violation, "two-leaders");
+    expect(EtcdRaft, &logs("1a 1b 1d"), Unknown, "no logged configuration has the id `1c`");
+}

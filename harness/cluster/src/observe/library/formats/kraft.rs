@@ -4,7 +4,7 @@
 
 use protocol::NodeId;
 
-use super::{Line, Says, after, bare, ids, number, votes_for};
+use super::{Line, Says, after, bare, number, votes_for};
 
 pub(super) fn parse(text: &str) -> Option<Line> {
     let (own, rest) = after(text, "[RaftManager ")?.split_once("] ")?;
@@ -33,7 +33,7 @@ fn transition(change: &str) -> Option<Line> {
         "CandidateState" => Says::Becomes("candidate"),
         "ProspectiveState" => Says::Proposes,
         "FollowerState" => {
-            Says::Follows(node(field(fields, "leader").or(field(fields, "leaderId"))?)?)
+            Says::Follows(leader(field(fields, "leader").or(field(fields, "leaderId"))?)?)
         }
         _ => {
             let key = field(fields, "votedKey").map(|it| it.trim_start_matches("Optional["));
@@ -45,11 +45,12 @@ fn transition(change: &str) -> Option<Line> {
 
     let voters =
         field(fields, "voters").and_then(|it| Some(it.strip_prefix('[')?.split_once(']')?.0));
-    let mut peers = voters.map(ids).unwrap_or_default();
+    let members = Vec::from_iter(voters.into_iter().flat_map(|it| it.split(", ")).filter_map(node));
+    let mut peers = members.clone();
     if let Says::Follows(other) | Says::Answers { held: other, .. } = &says {
         peers.push(other.clone());
     }
-    Some(Line { peers, ..bare(Some(epoch), says) })
+    Some(Line { peers, members, ..bare(Some(epoch), says) })
 }
 
 /// The text from a field's value on.
@@ -59,6 +60,14 @@ fn field<'a>(fields: &'a str, name: &str) -> Option<&'a str> {
     starts.find_map(|(at, _)| fields[at + name.len()..].strip_prefix('='))
 }
 
-fn node(text: &str) -> Option<NodeId> {
-    number(text).map(|it| NodeId::new(it.to_string()))
+/// Kafka 3.8 prints a leader as `HOST:PORT (id: 2 rack: null)`, and other releases only its id.
+fn leader(value: &str) -> Option<NodeId> {
+    let after_address = value.split_once(' ').and_then(|(_, rest)| rest.strip_prefix("(id: "));
+    node(after_address.unwrap_or(value))
+}
+
+/// The id that is the whole value of a field. The first number of an address is none.
+fn node(value: &str) -> Option<NodeId> {
+    let id: u64 = value.split([',', ' ', ')', ']']).next()?.parse().ok()?;
+    Some(NodeId::new(id.to_string()))
 }
