@@ -34,10 +34,10 @@ use series::Series;
 const BUDGET: Duration = Duration::from_mins(10);
 
 /// The note about a scenario that passed without a usable rate.
-pub const WEAK_EVIDENCE: &str = "no failure rate is stored, so a pass may be chance: the file may \
-                                 come from another version of whitewater or of the system. To add \
-                                 the evidence, run `whitewater shrink FILE` on a build with the \
-                                 bug, and keep the result";
+pub const WEAK_EVIDENCE: &str = "no failure rate is stored for this schedule, so a pass may be \
+                                 chance: the file may come from another version of whitewater or \
+                                 of the system. To add the evidence, run `whitewater shrink FILE` \
+                                 on a build with the bug, and keep the result";
 
 /// The failure that a scenario file expects, if it has `[expect]`.
 ///

@@ -15,7 +15,7 @@ use judge::causes::{causes, every_cause};
 use judge::finding::Finding;
 use judge::signature::Signature;
 use judge::triage::known::Known;
-use judge::triage::recurrence::{Presence, Recurrence};
+use judge::triage::recurrence::{Measurement, Presence, Recurrence};
 use judge::triage::statistics::Rate;
 use judge::triage::trial::{Role, Runs, Trial, Wanted};
 use results::scenario::{Branch, Mark, Mode};
@@ -299,7 +299,7 @@ impl VariationResults {
     }
 
     /// Whether the failure is gone, given its earlier rate.
-    pub fn recurrence(&self, before: Option<Rate>) -> Recurrence {
+    pub fn recurrence(&self, before: Option<Measurement>) -> Recurrence {
         Recurrence::of_sample(before, self.wanted.sample(&self.runs), 1)
     }
 

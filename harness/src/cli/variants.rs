@@ -13,7 +13,7 @@ use cluster::host::scratch::Scratch;
 use judge::causes::causes;
 use judge::signature::Signature;
 use judge::triage::known::Known;
-use judge::triage::recurrence::{Presence, Recurrence, needed};
+use judge::triage::recurrence::{Measurement, Presence, Recurrence, needed};
 use judge::triage::statistics::Rate;
 use judge::triage::trial::Wanted;
 use results::scenario::Branch;
@@ -113,11 +113,12 @@ pub fn rate(
         let is_lost = faulty.is_none();
         before = match faulty {
             Some(faulty) => {
-                Some(earlier_rate(&faulty, count, jobs, &recorded, launcher, &mut known)?)
+                let rate = earlier_rate(&faulty, count, jobs, &recorded, launcher, &mut known)?;
+                Some(Measurement::current(rate))
             }
-            None => stored.map(|it| Rate { failed: it.failed, runs: it.runs }),
+            None => stored.map(Measurement::stored),
         };
-        if is_lost && before.is_none_or(|it| it.failed == 0) {
+        if is_lost && before.and_then(Measurement::known_rate).is_none_or(|it| it.failed == 0) {
             let has_pack =
                 !trust_embedded && search::pack::contents_of(replay.recorded.path()).is_some();
             output::print_note(if has_pack { PACKED_RATE } else { NO_EARLIER_RATE });

@@ -10,12 +10,13 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use cluster::host::release::SCHEDULE;
 use serde::Serialize;
 
 use super::finding::{Failure, StoredFinding};
 use super::memory::{Count, Course, Memory, Sighting, Since, Soak, Track};
 use super::night::{Example, Night, RunKind, Source};
-use super::recurrence::{Presence, Recurrence};
+use super::recurrence::{Measurement, Presence, Recurrence};
 use super::statistics::Rate;
 use super::trial::{Role, Sample, Wanted};
 use crate::LOG_ALARMS;
@@ -244,7 +245,7 @@ impl Night {
         }));
 
         since.runs = since.runs.saturating_add(self.rate_of(failure, seen.cell).runs);
-        let alone = Recurrence::of_sample(Some(seen.rate()), tonight, *looks);
+        let alone = Recurrence::of_sample(Some(self.measurement(seen)), tonight, *looks);
         let tests_faulty_build = self.kinds().any(|(it, _)| {
             it.cell == seen.cell
                 && self.is_current(it.cell, &it.build)
@@ -263,7 +264,14 @@ impl Night {
         since.passes = since.passes.saturating_add(fresh).max(tonight.decided.runs);
         let decided = Rate { failed: 0, runs: since.passes };
         let all = Sample { decided, lookalikes: since.lookalikes, suspects: 0 };
-        Recurrence::of_sample(Some(seen.rate()), all, *looks)
+        Recurrence::of_sample(Some(self.measurement(seen)), all, *looks)
+    }
+
+    /// An earlier rate, with the schedule of the soak that measured it last.
+    fn measurement(&self, seen: &Sighting) -> Measurement {
+        let mut soaks = self.earlier.iter().flat_map(|it| &it.soaks);
+        let soak = soaks.find(|it| it.began_unix_ms == seen.began_unix_ms);
+        Measurement { rate: seen.rate(), schedule: soak.and_then(|it| it.schedule) }
     }
 
     /// At most this many of the runs repeat one of a soak after that time, and add no evidence. A
@@ -290,6 +298,7 @@ impl Night {
             seeds: self.seeds,
             number: last.unwrap_or(0).saturating_add(1),
             runs: self.counts.iter().filter(|(it, _)| is_planned(it)).map(|(_, runs)| runs).sum(),
+            schedule: Some(SCHEDULE),
         }
     }
 
@@ -319,6 +328,7 @@ impl Night {
         let tonight = self.rate_of(failure, cell);
         let rate = match earlier
             .filter(|it| it.seen.cell == cell && !it.course.is_gone && self.is_comparable(it))
+            .filter(|it| self.measurement(&it.seen).known_rate().is_some())
         {
             Some(Track { seen, since, .. }) => {
                 pooled(seen.rate(), tonight.and(Rate { failed: 0, runs: since.runs }))

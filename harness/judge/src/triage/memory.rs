@@ -36,6 +36,9 @@ pub struct Soak {
     pub number: u32,
     #[serde(default)]
     pub runs: u32,
+    /// The version of the schedule, on which its rates depend. Older records have none.
+    #[serde(default)]
+    pub schedule: Option<u32>,
 }
 
 impl Soak {
@@ -122,12 +125,22 @@ pub struct Since {
 pub struct Baseline {
     /// The heuristics of the cells, and the alarms.
     pub search: BTreeSet<String>,
+    /// The version of the schedule. Older records have none.
+    #[serde(default)]
+    pub schedule: Option<u32>,
     /// The rate of every other signature.
     pub unseen: Rate,
     pub rates: BTreeMap<Signature, Rate>,
     /// The rates that were called worse, until a soak shows a lower one. Their usual rates stay fixed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub risen: BTreeMap<Signature, Rate>,
+}
+
+impl Baseline {
+    /// Whether its rates are those of such runs.
+    pub fn is_comparable(&self, search: &BTreeSet<String>, schedule: Option<u32>) -> bool {
+        self.search == *search && self.schedule == schedule
+    }
 }
 
 impl Memory {
@@ -161,7 +174,11 @@ impl Memory {
             self.first_seen.entry(signature).and_modify(|it| *it = time.min(*it)).or_insert(time);
         }
         for baseline in other.baselines {
-            if self.baselines.iter().all(|it| it.search != baseline.search) {
+            if !self
+                .baselines
+                .iter()
+                .any(|it| it.is_comparable(&baseline.search, baseline.schedule))
+            {
                 self.baselines.push(baseline);
             }
         }

@@ -5,6 +5,8 @@
 //! One recurrence shows that the failure is present. It is gone only after so many passes that
 //! chance hardly explains them, given how often it occurred before.
 
+use cluster::host::release::SCHEDULE;
+use results::script::FailureEvidence;
 use serde::Serialize;
 
 use super::statistics::Rate;
@@ -29,12 +31,47 @@ pub enum Presence {
     Undecided,
 }
 
+/// The rate of a failure on the faulty build, and the version of the schedule that the runs followed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Measurement {
+    pub rate: Rate,
+    /// `None` if it was not recorded.
+    pub schedule: Option<u32>,
+}
+
+impl Measurement {
+    /// A rate that this version of whitewater has measured.
+    pub fn current(rate: Rate) -> Measurement {
+        Measurement { rate, schedule: Some(SCHEDULE) }
+    }
+
+    pub fn stored(evidence: &FailureEvidence) -> Measurement {
+        let rate = Rate { failed: evidence.failed, runs: evidence.runs };
+        Measurement { rate, schedule: evidence.schedule }
+    }
+
+    /// Under another schedule, the same steps may mean something else, so the rate is unknown.
+    pub fn known_rate(self) -> Option<Rate> {
+        (self.schedule == Some(SCHEDULE)).then_some(self.rate)
+    }
+}
+
+/// The versions of the schedule of an earlier rate and of the current runs, if they differ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+pub struct Schedules {
+    pub before: Option<u32>,
+    pub now: u32,
+}
+
 /// Whether a failure recurs on the current build, and the evidence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Recurrence {
     pub presence: Presence,
     /// Its rate on the faulty build, if that was measured.
     pub before: Option<Rate>,
+    /// Present if `before` was measured under another schedule, and so counts as unknown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schedules: Option<Schedules>,
     /// Its rate in the decided runs of the current build.
     pub now: Rate,
     /// The decided runs that must pass; `None` if no number suffices.
@@ -47,7 +84,7 @@ pub struct Recurrence {
 
 impl Recurrence {
     /// `looks` counts the series of passes that have had the chance to end this failure, with this one.
-    pub fn of_sample(before: Option<Rate>, sample: Sample, looks: u32) -> Recurrence {
+    pub fn of_sample(before: Option<Measurement>, sample: Sample, looks: u32) -> Recurrence {
         let (now, needed) = (sample.decided, needed_at(before, looks));
         let presence = if now.failed > 0 {
             Presence::Present
@@ -57,8 +94,22 @@ impl Recurrence {
             Presence::Undecided
         };
 
-        Recurrence { presence, before, now, needed, has_lookalike: false, is_same_build: false }
-            .despite_lookalikes(sample.lookalikes.saturating_add(sample.suspects))
+        let outdated = before.filter(|it| it.known_rate().is_none());
+        Recurrence {
+            presence,
+            before: before.map(|it| it.rate),
+            schedules: outdated.map(|it| Schedules { before: it.schedule, now: SCHEDULE }),
+            now,
+            needed,
+            has_lookalike: false,
+            is_same_build: false,
+        }
+        .despite_lookalikes(sample.lookalikes.saturating_add(sample.suspects))
+    }
+
+    /// The earlier rate, unless it is of another schedule.
+    pub fn known_rate(self) -> Option<Rate> {
+        self.before.filter(|_| self.schedules.is_none())
     }
 
     /// On the binary and the settings that failed, passes only show that the failure is rare.
@@ -88,7 +139,7 @@ impl Recurrence {
 
         let share =
             f64::from(runs) * f64::from(2 * RARER) / (f64::from(runs) + f64::from(self.now.runs));
-        if share > self.before.map_or(0.0, |rate| rate.share()) {
+        if share > self.known_rate().map_or(0.0, |rate| rate.share()) {
             return Recurrence { presence: Presence::Undecided, has_lookalike: true, ..self };
         }
         self
@@ -99,14 +150,21 @@ impl Recurrence {
 ///
 /// It rests on Fisher's exact test, one-sided, which allows for the size of the earlier sample: the
 /// p-value is the probability that all failures fall among the earlier runs, if the rate is the same.
-pub fn needed(before: Option<Rate>) -> Option<u32> {
+pub fn needed(before: Option<Measurement>) -> Option<u32> {
     needed_at(before, 1)
+}
+
+/// A rate of another schedule counts as unknown. It can still ask for more passes, so that an upgrade
+/// of whitewater never ends a rare failure sooner.
+fn needed_at(before: Option<Measurement>, looks: u32) -> Option<u32> {
+    let Some(before) = before else { return Some(NEEDED_WITHOUT_RATE) };
+    let needed = needed_for(before.rate, looks)?;
+    Some(if before.known_rate().is_some() { needed } else { needed.max(NEEDED_WITHOUT_RATE) })
 }
 
 /// The k-th look divides the significance by k. Doubling the passes squares it, so the errors of all
 /// looks add up to less than twice that of the first.
-fn needed_at(before: Option<Rate>, looks: u32) -> Option<u32> {
-    let Some(Rate { failed, runs }) = before else { return Some(NEEDED_WITHOUT_RATE) };
+fn needed_for(Rate { failed, runs }: Rate, looks: u32) -> Option<u32> {
     if failed == 0 {
         return None;
     }
@@ -125,7 +183,7 @@ fn needed_at(before: Option<Rate>, looks: u32) -> Option<u32> {
 impl std::fmt::Display for Recurrence {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let now = format!("it recurs in {} of {} runs", self.now.failed, self.now.runs);
-        match self.before {
+        match self.known_rate() {
             _ if self.is_same_build => {
                 return write!(f, "{now}, but the binary and the settings are those that failed");
             }
@@ -136,6 +194,17 @@ impl std::fmt::Display for Recurrence {
                 write!(f, "{now}, and its earlier rate is unknown")?
             }
             None => write!(f, "{}, and its earlier rate is unknown", self.bound())?,
+        }
+
+        if let (Some(Rate { failed, runs }), Some(Schedules { before, now })) =
+            (self.before, self.schedules)
+        {
+            let before =
+                before.map_or("an unrecorded schedule".to_owned(), |it| format!("schedule {it}"));
+            write!(
+                f,
+                " (it failed {failed} of {runs} runs under {before}, and this is schedule {now})"
+            )?;
         }
 
         match (self.presence, self.needed) {
@@ -157,7 +226,11 @@ mod tests {
     use super::*;
 
     fn of(before: Option<Rate>, decided: Rate) -> Recurrence {
-        Recurrence::of_sample(before, Sample { decided, ..Sample::default() }, 1)
+        Recurrence::of_sample(
+            before.map(Measurement::current),
+            Sample { decided, ..Sample::default() },
+            1,
+        )
     }
 
     #[test]
@@ -165,6 +238,24 @@ mod tests {
         let found = of(None, Rate { failed: 0, runs: 20 });
         assert!(found.to_string().starts_with("0 of 20 excludes a rate above 14 %"), "{found}");
         assert_eq!(found.on_the_same_build().presence, Presence::Undecided);
+    }
+
+    #[test]
+    fn a_rate_of_another_schedule_is_unknown_and_never_lowers_the_passes() {
+        let after = |passes, (failed, runs), schedule| {
+            let before = Measurement { rate: Rate { failed, runs }, schedule };
+            let decided = Rate { failed: 0, runs: passes };
+            Recurrence::of_sample(Some(before), Sample { decided, ..Sample::default() }, 1)
+        };
+        assert_eq!(after(6, (12, 12), Some(SCHEDULE)).presence, Presence::Gone);
+        assert_eq!(after(19, (12, 12), None).presence, Presence::Undecided);
+        assert_eq!(after(20, (3, 128), Some(4)).needed, Some(436));
+
+        let gone = after(20, (12, 12), Some(4));
+        assert_eq!((gone.presence, gone.known_rate()), (Presence::Gone, None));
+        assert_eq!(gone.before, Some(Rate { failed: 12, runs: 12 }));
+        let both = format!("under schedule 4, and this is schedule {SCHEDULE}");
+        assert!(gone.to_string().contains(&both), "{gone}");
     }
 
     #[test]
@@ -201,7 +292,8 @@ mod tests {
             for (now, wrong_max) in [(share, 0.01), (share / 2.0, 0.08)] {
                 let wrong = (0..2_000).map(|_| {
                     let before = Rate::from_iter((0..runs).map(|_| draw.chance(share)));
-                    needed(Some(before)).map_or(0.0, |it| f64::powi(1.0 - now, it as i32))
+                    needed(Some(Measurement::current(before)))
+                        .map_or(0.0, |it| f64::powi(1.0 - now, it as i32))
                 });
                 assert!(wrong.sum::<f64>() / 2_000.0 <= wrong_max, "{share} in {runs}, then {now}");
             }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::finding::Failure;
 use super::night::{Night, Run, RunKind, Source};
-use super::recurrence::Recurrence;
+use super::recurrence::{Measurement, Recurrence};
 use super::statistics::Rate;
 use super::trial::{Role, Trial, Wanted};
 
@@ -74,7 +74,7 @@ impl Night {
         if sample.decided.failed > 0 {
             return None;
         }
-        Some(Recurrence::of_sample(Some(before), sample, 1))
+        Some(Recurrence::of_sample(Some(Measurement::current(before)), sample, 1))
     }
 
     /// Decided runs and reruns of the current builds; `None` in a merge.

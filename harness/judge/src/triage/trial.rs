@@ -227,7 +227,7 @@ impl Wanted {
 
 #[cfg(test)]
 mod tests {
-    use super::super::recurrence::{Presence, Recurrence};
+    use super::super::recurrence::{Measurement, Presence, Recurrence};
     use super::*;
 
     const GAP: &str = "crash: gap in the log";
@@ -293,8 +293,11 @@ mod tests {
             let mut runs = Runs::from([passed, failed].map(|it| ((Role::Independent, it), 30)));
             runs.extend(own.map(|it| ((Role::OwnSeed, it), 1)));
 
-            let found =
-                Recurrence::of_sample(Some(Rate { failed: 9, runs: 20 }), wanted.sample(&runs), 1);
+            let found = Recurrence::of_sample(
+                Some(Measurement::current(Rate { failed: 9, runs: 20 })),
+                wanted.sample(&runs),
+                1,
+            );
             assert_eq!(found.presence, presence, "{other} {own_seed_has_it:?}");
         }
     }

@@ -66,7 +66,8 @@ impl Row {
         let ok = is_as_marked && self.unexpected.is_empty();
 
         let has_passed = !self.is_found && self.unexpected.is_empty() && self.problem.is_none();
-        let lacks_evidence = has_passed && self.recurrence.is_none_or(|it| it.before.is_none());
+        let lacks_evidence =
+            has_passed && self.recurrence.is_none_or(|it| it.known_rate().is_none());
         Row { ok, lacks_evidence, problem: self.problem.filter(|_| !ok), ..self }
     }
 
@@ -166,6 +167,8 @@ impl Row {
 #[cfg(test)]
 mod tests {
     use exit_code::{HARNESS_FAILURE, UNKNOWN, VALID, VIOLATION};
+    use judge::triage::recurrence::Measurement;
+    use judge::triage::trial::Sample;
 
     use super::*;
 
@@ -182,6 +185,25 @@ mod tests {
             let row = Row { is_found, without_bug, ..Row::default() }.concluded();
             assert_eq!((row.ok, row.exit_code()), (code == VALID, code), "{row:?}");
         }
+    }
+
+    #[test]
+    fn a_rate_of_another_schedule_does_not_show_that_it_stays_fixed() {
+        let words = |before: Measurement| {
+            let sample = Sample { decided: Rate { failed: 0, runs: 20 }, ..Sample::default() };
+            let recurrence = Some(Recurrence::of_sample(Some(before), sample, 1));
+            Row { mark: Some(Mark::MustStayFixed), recurrence, ..Row::default() }
+                .concluded()
+                .words()
+        };
+        let current = Measurement::current(Rate { failed: 12, runs: 12 });
+        assert!(words(current).starts_with("stays fixed"));
+
+        let outdated = words(Measurement { schedule: Some(4), ..current });
+        assert!(
+            outdated.starts_with("did not recur") && outdated.contains("schedule 4"),
+            "{outdated}"
+        );
     }
 
     #[test]

@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 
 use judge::signature::Signature;
 use judge::triage::known::Known;
-use judge::triage::recurrence::{Presence, Recurrence, needed};
-use judge::triage::statistics::Rate;
+use judge::triage::recurrence::{Measurement, Presence, Recurrence, needed};
 use judge::triage::trial::{Role, Wanted};
 use results::scenario::Mark;
 use results::{RunDir, Settings, exit_code};
@@ -82,7 +81,7 @@ impl Series<'_> {
 
         // The digests omit libraries and the host, whose changes also move the schedule. So even with
         // equal digests, a pass of the recorded seed needs the support of other seeds.
-        let before = evidence.map(|it| Rate { failed: it.failed, runs: it.runs });
+        let before = evidence.map(Measurement::stored);
         let can_run = row.problem.as_ref().is_none_or(|it| it.code == exit_code::UNKNOWN);
         let needs_seeds = before.is_some() || is_lockstep && scenario.variants.is_none();
         if can_run && needs_seeds && self.is_open(&results) {
@@ -181,7 +180,7 @@ impl Series<'_> {
     fn other_seeds(
         &self,
         expected: &Signature,
-        before: Option<Rate>,
+        before: Option<Measurement>,
         results: VariationResults,
     ) -> VariationResults {
         let attempts = match before {
@@ -220,7 +219,7 @@ impl Series<'_> {
     fn weigh(
         &self,
         results: &VariationResults,
-        before: Option<Rate>,
+        before: Option<Measurement>,
         is_same_build: bool,
         row: &mut Row,
     ) {

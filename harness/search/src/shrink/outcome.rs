@@ -10,7 +10,7 @@ use cluster::system::originals;
 use cluster::words::truncate;
 use judge::finding::Finding;
 use judge::signature::Signature;
-use judge::triage::recurrence::needed;
+use judge::triage::recurrence::{Measurement, needed};
 use judge::triage::statistics::Rate;
 use results::evidence::Evidence;
 use results::script::{Expectation, FailureEvidence};
@@ -132,7 +132,7 @@ impl Shrunk {
     /// [`Shrunk::depends_on_seed`] as a sentence; `None` in real time.
     pub fn seed_dependence(&self) -> Option<String> {
         let Rate { runs, failed } = self.trials.other_seeds?;
-        let fix = match needed(self.trials.other_seeds) {
+        let fix = match needed(self.trials.other_seeds.map(Measurement::current)) {
             Some(needed) => {
                 format!("At that rate, it takes {needed} passing seeds to confirm a fix.")
             }

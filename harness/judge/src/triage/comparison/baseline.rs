@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use cluster::host::release::SCHEDULE;
 use serde::Serialize;
 
 use crate::signature::Signature;
@@ -211,7 +212,7 @@ impl Night {
 
     fn baseline(&self) -> Option<&Baseline> {
         let search = self.setting.search();
-        self.earlier.as_ref()?.baselines.iter().find(|it| it.search == search)
+        self.earlier.as_ref()?.baselines.iter().find(|it| it.is_comparable(&search, Some(SCHEDULE)))
     }
 
     fn usual(&self, signature: &Signature) -> Option<Rate> {
@@ -233,6 +234,7 @@ impl Night {
             self.earlier.iter().flat_map(|it| &it.baselines).filter(|it| it.search != search);
         let own = Baseline {
             search: search.clone(),
+            schedule: Some(SCHEDULE),
             unseen,
             rates: rates.collect(),
             risen: risen.collect(),

@@ -98,6 +98,24 @@ fn passes_add_up_only_under_fresh_seeds_on_other_builds_with_the_same_search() {
 }
 
 #[test]
+fn the_rates_of_another_schedule_neither_end_a_failure_early_nor_make_it_worse() {
+    let upgraded = |mut night: Night| {
+        let memory = night.earlier.as_mut().unwrap();
+        memory.soaks = memory.soaks.iter().map(|it| Soak { schedule: Some(4), ..*it }).collect();
+        memory.baselines.iter_mut().for_each(|it| it.schedule = Some(4));
+        night
+    };
+
+    let after_constant = || first(STALE, 12, 12).next(&[]);
+    assert_eq!(after_constant().with("", 0, 10).statuses(), [Status::Gone]);
+    assert_eq!(upgraded(after_constant()).with("", 0, 10).statuses(), [Status::NotSeen]);
+    assert_eq!(upgraded(after_constant()).with("", 0, 20).statuses(), [Status::Gone]);
+
+    let after_rare = upgraded(first(STALE, 6, 36).next(&[ACCEPTED]));
+    assert_eq!(after_rare.with(STALE, 18, 20).statuses(), [Status::Recurring]);
+}
+
+#[test]
 fn an_accepted_failure_is_worse_until_its_rate_returns_or_is_stated() {
     let usual = first(STALE, 6, 36);
     assert_eq!(usual.next(&[ACCEPTED]).with(STALE, 8, 20).statuses(), [Status::Recurring]);
