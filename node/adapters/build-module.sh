@@ -4,7 +4,9 @@
 set -eu
 cd "${1:?usage: build-module.sh DIRECTORY}"
 name=${PWD##*/}
-if [ -x "$name" ] && [ -z "$(find -L . \( -name '*.go' -o -name go.mod -o -name go.sum \) -newer "$name")" ]; then
+# Times would miss a deleted file, and one that was restored with its old time.
+sources=$(find -L . -name '.?*' -prune -o -type f ! -path "./$name" -exec cksum {} + | LC_ALL=C sort)
+if [ -x "$name" ] && [ "$(cat .build.sources 2>/dev/null)" = "$sources" ]; then
   exit 0
 fi
 command -v go >/dev/null || {
@@ -16,3 +18,5 @@ trap 'rm -rf "$scratch"' EXIT
 # The build is reproducible for a given Go version, so that lockstep runs replay on other machines.
 CGO_ENABLED=0 GOAMD64=v1 GOFLAGS=-mod=readonly GOWORK=off go build -trimpath -buildvcs=false -o "$scratch/$name" .
 mv -f "$scratch/$name" "$name"
+printf '%s\n' "$sources" >"$scratch/sources"
+mv -f "$scratch/sources" .build.sources

@@ -39,7 +39,8 @@ if { java -version 2>&1; pwd; echo "$@"; cat "$sources/pom.xml" "$sources"/lib/*
   mv jars.new jars.done
 fi
 
-if find -L "$sources" \( -name results -o -name soaks -o -name races -o -name earlier \) -prune -o -name '*.java' -exec cksum {} + | sort | is_outdated node || [ ! -f node.jar ]; then
+# Only whitewater's own directories are left out: a package may have the same name.
+if (cd "$sources" && find -L . \( -path ./results -o -path ./soaks -o -path ./races -o -path ./earlier \) -prune -o -name '*.java' -exec cksum {} +) | sort | is_outdated node || [ ! -f node.jar ]; then
   rm -rf compiled
   javac -XDstringConcat=inline -Xprefer:source -sourcepath "$sources" -cp 'jars/*' -d compiled "$sources/Main.java"
   if (cd compiled && find . -name '*.class') | sed 's|^\./||; s/\.class$//' | grep -Fxf - classes >&2; then

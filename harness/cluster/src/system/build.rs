@@ -124,7 +124,7 @@ fn build_cached(system: &System, places: &Places, watch: Watch) -> Result<(), Sy
     let is_first = SEEN.lock().unwrap_or_else(PoisonError::into_inner).insert(output.clone());
     let is_forced = is_first && REBUILD.load(Ordering::Relaxed);
     let stamp = Stamp::new(system, places, &output)?;
-    let reason = || if is_forced { Some("--rebuild") } else { stamp.why_outdated() };
+    let reason = || if is_forced { Some("--rebuild") } else { stamp.why_outdated(is_first) };
     let cannot = |source| SystemError::Cache { path: folder.to_owned(), source };
 
     mark_in_use(&output, true);
@@ -136,11 +136,7 @@ fn build_cached(system: &System, places: &Places, watch: Watch) -> Result<(), Sy
         mark_in_use(&output, true);
         stamp.adopt();
         if is_first {
-            let hint = match system.build_inputs.is_empty() && system.version.is_none() {
-                true => "--rebuild renews it, and `build_inputs` names the sources to watch",
-                false => "--rebuild renews it",
-            };
-            anstream::eprintln!("using the cached build {}; {hint}", shown(&output));
+            anstream::eprintln!("using the cached build {}; --rebuild renews it", shown(&output));
         }
         return Ok(());
     };

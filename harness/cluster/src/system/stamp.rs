@@ -54,16 +54,27 @@ impl<'a> Stamp<'a> {
         Ok(Stamp { system, places, output, path, declared: hasher.finalize() })
     }
 
-    /// Why the output must be built; `None` if it is up to date.
-    pub(super) fn why_outdated(&self) -> Option<&'static str> {
+    /// Why the output must be built; `None` if it is up to date. `is_first` says that this process has
+    /// not used it yet.
+    pub(super) fn why_outdated(&self, is_first: bool) -> Option<&'static str> {
+        let has_inputs = !self.system.build_inputs.is_empty();
         match fs::read_to_string(&self.path) {
             _ if !self.output.exists() => Some("its output is missing"),
+            // Only the build command knows its sources then.
+            _ if is_first && !has_inputs && self.system.version.is_none() => {
+                Some("it has no `version` or `build_inputs`")
+            }
             Ok(text) if text == self.text() => None,
             Ok(text) if text.is_empty() => Some("the last build did not finish"),
             Ok(_) => Some("its inputs have changed"),
-            Err(_) if self.system.build_inputs.is_empty() => None,
+            Err(_) if !has_inputs && self.is_versioned() => None,
             Err(_) => Some("its inputs were not recorded"),
         }
+    }
+
+    /// Whether each version of the system has its own output.
+    fn is_versioned(&self) -> bool {
+        ["{cache_dir}", "{version}"].iter().any(|it| self.system.builds.contains(it))
     }
 
     /// Writes a stamp for an existing output that has none. A read-only cache stays usable without
@@ -83,12 +94,15 @@ impl<'a> Stamp<'a> {
         results::write_atomically(&self.path, self.text().as_bytes()).map_err(io::Error::other)
     }
 
-    /// The stamp's content: a digest of `build_inputs`, the build command, and the files that the
-    /// command names in `{system_dir}`. Those files are hashed after a build, because some may be
-    /// its outputs.
+    /// The stamp's content: a digest of `build_inputs`, the version, the build command, and the files
+    /// that the command names in `{system_dir}`. Those files are hashed after a build, because some
+    /// may be its outputs.
     fn text(&self) -> String {
         let mut hasher = blake3::Hasher::new();
         hasher.update(self.declared.as_bytes());
+        if let Some(version) = self.system.version.as_ref().filter(|_| !self.is_versioned()) {
+            hasher.update(version.as_bytes()).update(&[0]);
+        }
         for part in &self.system.build {
             hasher.update(part.as_bytes()).update(&[0]);
             let words = part.split(|it: char| it.is_whitespace() || "=;\"'".contains(it));
@@ -125,4 +139,30 @@ fn hash(path: &Path, hasher: &mut blake3::Hasher, seen: &mut BTreeSet<PathBuf>) 
 pub(super) fn users_path(output: &Path) -> PathBuf {
     let name = output.file_name().unwrap_or_default().display();
     output.with_file_name(format!(".whitewater-users-{name}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_version_or_declared_inputs_keep_a_build() {
+        let directory = tempfile::tempdir().unwrap();
+        let (output, places) = (directory.path().join("server"), Places::default());
+        let system = |keys: &str| {
+            let text = format!("build = ['make']\nbuilds = {output:?}\n{keys}");
+            crate::system::tests::parse(&text).unwrap()
+        };
+        let is_kept = |built: &str, now: &str, is_first: bool| {
+            fs::write(&output, "").unwrap();
+            Stamp::new(&system(built), &places, &output).unwrap().record().unwrap();
+            Stamp::new(&system(now), &places, &output).unwrap().why_outdated(is_first).is_none()
+        };
+
+        assert!(!is_kept("", "", true) && is_kept("", "", false));
+        assert!(is_kept("version = '1'", "version = '1'", true));
+        assert!(!is_kept("version = '1'", "version = '2'", true));
+        let inputs = format!("build_inputs = [{:?}]", directory.path());
+        assert!(is_kept(&inputs, &inputs, true));
+    }
 }
