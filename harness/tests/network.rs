@@ -250,6 +250,7 @@ async fn a_block_that_keeps_acknowledging_holds_streams_and_drops_messages_in_on
         fixture.publish(&[]);
         send(&mut near, "two\n").await;
         expect(&mut far, expected).await;
+        assert!(fixture.network.not_covered().unwrap().contains("stages and twins"));
     }
 }
 

@@ -180,6 +180,27 @@ fn check_and_exec_judge_logs_without_a_run() {
 
 #[test]
 #[ignore = "second tier"]
+fn a_promised_power_loss_that_no_kill_simulates_is_not_covered() {
+    let scene = Scene::new("power-loss-not-covered");
+    let model = "family = 'raft', durable = true, retry_safe = true, peer_delivery = 'lossy'";
+    let command = "'{whitewater}', 'reference-node', '--mode', '{mode}', '--config', '{config}'";
+    for (keys, is_listed) in [
+        ("", true),
+        ("promises.power_loss = false", false),
+        ("features = ['forgetful-disk']", false),
+    ] {
+        let text = format!(
+            "name = 'a'\ncommand = [{command}]\nmodes = ['lockstep']\nmodel = {{ {model} }}"
+        );
+        let system = scene.file("a.toml", format!("{text}\n{keys}"));
+        let flags = "--mode lockstep --nodes 1 --faults none --time-limit 2s --min-ok 1 --out out";
+        let done = scene.whitewater(&format!("run --system {system} {flags}")).expect(VALID);
+        assert_eq!(done.words().contains("power loss, because"), is_listed, "{done}");
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_promise_to_survive_power_loss_adds_slow_syncs_to_kills() {
     let scene = Scene::new("slow-syncs");
     if !allows_with(&scene, "traced-programs", None) {

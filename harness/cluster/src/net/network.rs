@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -97,6 +97,8 @@ pub struct Network {
     all_gone: mpsc::Receiver<()>,
     /// Serialises publications, so that a table and its cuts are applied together.
     publishing: Mutex<()>,
+    /// Whether some table has blocked a link without dropping its packets.
+    had_acknowledging_block: AtomicBool,
     /// The route to each node's client port.
     routes: BTreeMap<NodeId, Route>,
     udp_proxy: Option<Arc<UdpProxy>>,
@@ -181,6 +183,7 @@ impl Network {
             alive: Some(alive.clone()),
             all_gone,
             publishing: Mutex::new(()),
+            had_acknowledging_block: AtomicBool::new(false),
             routes: BTreeMap::new(),
             udp_proxy: None,
             sockets,
@@ -306,6 +309,7 @@ impl Network {
                 }
             }
         }
+        self.had_acknowledging_block.fetch_or(table.has_acknowledging_block(), Ordering::Relaxed);
         let _order = self.publishing.lock().unwrap_or_else(PoisonError::into_inner);
         let published = Arc::new(compile(&self.shared.links, table, self.seed));
         // The firewall comes first, because a woken flow sends its backlog at once.
@@ -382,8 +386,13 @@ impl Network {
 
     /// The effects that the faults so far did not have on this host.
     pub fn not_covered(&self) -> Option<String> {
-        let why = self.shared.firewall.failure()?;
-        Some(format!("TCP timeouts and keepalive during partitions, because {why}"))
+        if let Some(why) = self.shared.firewall.failure() {
+            return Some(format!("TCP timeouts and keepalive during partitions, because {why}"));
+        }
+
+        let limit = "TCP timeouts and keepalive during stages and twins, whose blocked links \
+                     acknowledge data in real time";
+        self.had_acknowledging_block.load(Ordering::Relaxed).then(|| limit.to_owned())
     }
 
     /// Describes a loss of data that no fault asked for, if there was one since the last call.

@@ -41,6 +41,13 @@ impl LinkTable {
         blocks.map(|rule| rule.fault).find(|fault| !self.acknowledging.contains(fault))
     }
 
+    /// Whether a link is blocked, and its data is still acknowledged.
+    pub(super) fn has_acknowledging_block(&self) -> bool {
+        self.iter().any(|(link, rules)| {
+            rules.iter().any(|rule| rule.effect == Effect::Block) && self.dropped_by(link).is_none()
+        })
+    }
+
     /// Moves to the links of the shared client program the rules of [`CLIENTS_HOST`], and the
     /// `lose-reply` rules of single clients.
     pub fn through_program(

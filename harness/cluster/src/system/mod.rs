@@ -139,7 +139,7 @@ pub struct System {
     /// A command that builds the program before a run.
     #[serde(default)]
     pub build: Vec<String>,
-    /// The output of `build`, which is cached.
+    /// The output of `build`. It is cached if the system has a `version` or `build_inputs`.
     #[serde(default)]
     pub builds: String,
     /// The files and directories whose change triggers a rebuild of `builds`.
@@ -471,6 +471,7 @@ impl System {
             )));
         }
 
+        system.imply_promises();
         let observers = system.observer.validate(&system.ports);
         observers.map_err(|why| SystemError::Malformed(format!("{origin}: {why}")))?;
         system

@@ -7,7 +7,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use checker::families::{Confirmation, Progress};
+use checker::families::{Confirmation, Progress, raft};
 use checker::transactions::{Isolation, Level};
 use results::Span;
 use results::scenario::NODES_MAX;
@@ -37,7 +37,7 @@ pub struct Promises {
     #[serde(default, with = "level", skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schemars(with = "Option<String>"))]
     pub transactions: Option<Isolation>,
-    /// Whether acknowledged writes survive the loss of unsynced data.
+    /// Whether acknowledged writes survive the loss of unsynced data. Default: true for a durable Raft.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub power_loss: Option<Conditional>,
     /// Whether a majority makes progress under partial and one-way partitions.
@@ -84,6 +84,14 @@ impl Conditional {
 }
 
 impl System {
+    /// Adds the promises that the model implies. Raft requires that a node syncs its state before it
+    /// replies, so a durable one that does not must say so.
+    pub(super) fn imply_promises(&mut self) {
+        if self.model.family == raft::FAMILY.name && self.model.durable {
+            self.promises.power_loss.get_or_insert(Conditional::Fixed(true));
+        }
+    }
+
     /// Checks that the promises fit the model and the options of the system file.
     pub(super) fn validate_promises(&self) -> Result<(), String> {
         self.validate_confirmation()?;
@@ -267,6 +275,22 @@ mod tests {
         let promises = toml::from_str("power_loss.snyc = 1").unwrap();
         let system = System { promises, ..System::load("etcd").unwrap() };
         assert!(system.validate_promises().unwrap_err().contains("no option called `snyc`"));
+    }
+
+    #[test]
+    fn a_durable_raft_promises_to_survive_power_loss_unless_it_says_otherwise() {
+        let promises = |family: &str, durable: bool, keys: &str| {
+            let text = format!(
+                "name = 'x'\ncommand = ['x']\n{keys}\n[model]\nfamily = '{family}'\n\
+                 durable = {durable}\nretry_safe = true\npeer_delivery = 'fifo'"
+            );
+            System::parse(&text, "x.toml").unwrap().promises.may_survive_power_loss()
+        };
+        assert!(
+            promises("raft", true, "") && !promises("raft", true, "promises.power_loss = false")
+        );
+        assert!(!promises("raft", false, "") && !promises("none", true, ""));
+        assert!(!System::load("pysyncobj").unwrap().promises.may_survive_power_loss());
     }
 
     #[test]

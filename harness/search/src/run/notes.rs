@@ -60,12 +60,24 @@ impl Prepared {
         &self.faults.left_out
     }
 
-    /// Whether kills of durable nodes keep unsynced writes, so that a missing fsync goes unnoticed.
+    /// What the run leaves untested, if the system promises to survive a power loss that no kill simulates.
+    pub(super) fn untested_power_loss(&self, seed: u64) -> Option<String> {
+        let why = match self.backend() {
+            _ if !self.promises_power_loss(seed) || self.disk(seed) != Disk::Real => return None,
+            _ if self.scenario.disk == Disk::Real => "`disk` is `real`",
+            backend if backend.is_deterministic() => "the nodes lack the feature `forgetful-disk`",
+            _ => "kills in real time keep unsynced writes",
+        };
+        Some(format!("power loss, because {why}"))
+    }
+
+    /// Whether kills of durable nodes keep unsynced writes, so that a missing fsync goes unnoticed,
+    /// and the system file does not say whether that matters.
     pub fn syncs_go_unseen(&self) -> bool {
         self.backend().capabilities().disk_faults
             && self.built.system.model.durable
             && self.scenario.disk != Disk::Real
-            && !(self.backend().is_traced() && self.built.system.promises.power_loss.is_some())
+            && self.built.system.promises.power_loss.is_none()
             && self.disk(self.scenario.seed.unwrap_or_default()) == Disk::Real
     }
 

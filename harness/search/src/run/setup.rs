@@ -241,6 +241,7 @@ impl Prepared {
             forbidden.filter(|_| !self.quirks.opaque_jvms).collect();
         manifest.internal.catalogues = self.catalogues();
         manifest.internal.untested_parts = self.untested_parts();
+        manifest.internal.untested_parts.extend(self.untested_power_loss(seed));
         manifest.internal.silences = (!self.quirks.no_silences).then(Default::default);
         manifest.internal.quorum = self.quorum(seed, nodes);
         manifest.internal.has_sql = self.built.system.sql().is_some();
