@@ -95,6 +95,34 @@ fn methods_are_sites_however_their_classes_are_loaded() {
 
 #[test]
 #[ignore = "second tier"]
+fn a_server_starts_on_the_copies_or_the_error_names_them() {
+    let Some(scene) = shelf("jvm-copies") else { return };
+    scene.file("stall.toml", STALL);
+    let run = |launch: &str| {
+        system(&scene, launch, "");
+        scene.whitewater(&format!("{RUN} stall.toml --out out"))
+    };
+
+    let class_path = "System.getProperty(\"java.class.path\")";
+    build(&scene, "dated", [class_path, &format!("{class_path}, \"shelf/Shelf.class\"")]);
+    shell(&scene, "touch -d @1600000000 dated/shelf/Shelf.class");
+    run("-cp {system_dir}/dated shelf.Shelf").expect(VALID);
+    assert!(scene.whitewater("logs out/latest").words().contains("modified at 1600000000000 ms"));
+
+    // A class that does not exist ends the JVM, which then writes the archive.
+    shell(
+        &scene,
+        "java -XX:+UseSerialGC -Xshare:dump -XX:SharedArchiveFile=$PWD/base.cds && \
+         { java -XX:+UseSerialGC -XX:SharedArchiveFile=$PWD/base.cds -XX:ArchiveClassesAtExit=top.jsa -cp $PWD/old.jar Absent; test -f top.jsa; }",
+    );
+    let layers = "-XX:SharedArchiveFile={system_dir}/base.cds:{system_dir}/top.jsa";
+    run(&format!("{layers} -jar {{system_dir}}/old.jar")).expect(VALID);
+    let refused = run(&format!("{layers} -Xshare:on -jar {{system_dir}}/old.jar")).expect(USAGE);
+    assert!(refused.words().contains("set `jvm_sites = false`"), "{refused}");
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_soak_covers_methods_and_names_the_changed_ones() {
     let Some(scene) = shelf("jvm-soak") else { return };
     build(&scene, "new", ["\\\"code\\\":10", "\\\"code\\\":10 "]);

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{self, Cursor, Write as _};
+use std::io::{self, Cursor};
 use std::path::Path;
 
-use zip::write::SimpleFileOptions;
-use zip::{CompressionMethod, DateTime, ZipArchive, ZipWriter};
+use zip::ZipArchive;
 
 use super::class_file::Class;
 use super::class_path::{self, Files, NESTING_MAX, is_jar, split_class};
@@ -14,6 +13,7 @@ use super::helper;
 use super::library::{self, Probe};
 use super::origin::Selection;
 use super::probes::Rewriter;
+use super::repack::repack;
 
 /// Where a JVM sees the copies and their libraries, each in a directory that is named by its key.
 pub(crate) const COPIES: &str = "/.whitewater/classes";
@@ -75,7 +75,7 @@ impl<'a> Rewriting<'a> {
         if changed.is_empty() && !has_classes {
             return Ok(None);
         }
-        Ok(Some(repack(&mut jar, changed)?))
+        Ok(Some(repack(bytes, changed, |path| !is_signature(path))?))
     }
 
     /// The classes that have sites, and their helpers. `name` is that of their jar or directory.
@@ -132,29 +132,6 @@ impl<'a> Rewriting<'a> {
             self.libraries.push(Library { path, helper, probes });
         }
     }
-}
-
-/// Changed entries are not compressed: that loads faster, and Spring Boot requires it of nested jars.
-fn repack(jar: &mut ZipArchive<Cursor<&[u8]>>, mut changed: Files) -> io::Result<Vec<u8>> {
-    let mut copy = ZipWriter::new(Cursor::new(Vec::new()));
-    let stored = SimpleFileOptions::default()
-        .compression_method(CompressionMethod::Stored)
-        .last_modified_time(DateTime::default());
-
-    for index in 0..jar.len() {
-        let entry = jar.by_index_raw(index)?;
-        if let Some(bytes) = changed.remove(entry.name()) {
-            copy.start_file(entry.name(), stored)?;
-            copy.write_all(&bytes)?;
-        } else if !is_signature(entry.name()) {
-            copy.raw_copy_file(entry)?;
-        }
-    }
-    for (path, helper) in changed {
-        copy.start_file(path, stored)?;
-        copy.write_all(&helper)?;
-    }
-    Ok(copy.finish()?.into_inner())
 }
 
 /// See "Signed JAR File" in the JAR File Specification.

@@ -6,6 +6,7 @@ use std::io::{self, Cursor, Read, Seek};
 use std::path::{Path, PathBuf};
 
 use zip::ZipArchive;
+use zip::read::ZipFile;
 
 /// The limits on a jar, on the classes and nested jars that it unpacks to, and on one class.
 const JAR_BYTES_MAX: u64 = 1 << 30;
@@ -64,11 +65,18 @@ pub(super) fn unpack(
     let (mut files, mut room) = (Files::new(), JAR_BYTES_MAX);
 
     for path in paths {
-        let bytes = read_within(jar.by_name(&path)?, room)?;
+        let entry = jar.by_name(&path)?;
+        let path = path_of(&entry);
+        let bytes = read_within(entry, room)?;
         room -= bytes.len() as u64;
         files.insert(path, bytes);
     }
     Ok(files)
+}
+
+/// Java reads each name as UTF-8, whether or not the entry has the flag for that.
+pub(super) fn path_of(entry: &ZipFile<'_, impl Read>) -> String {
+    String::from_utf8_lossy(entry.name_raw()).into_owned()
 }
 
 /// The classes below the root of packages whose names `wants` accepts.

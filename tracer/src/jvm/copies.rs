@@ -18,12 +18,12 @@ use super::origin::Selection;
 use crate::fs::inodes::Timestamp;
 
 /// A part of each key. A change of the copies' bytes moves the schedules of stored runs.
-const FORMAT: &str = "1";
+const FORMAT: &str = "2";
 /// The names in a copy's directory: the jar or the root of the changed classes, and a sentence about
 /// those that run unchanged.
 const COPY: &str = "copy";
 const NOTE: &str = "unchanged";
-/// The mtime of every copy, which programs see.
+/// The mtime of every copy in the cache. Programs see it, except on a class file.
 pub(crate) const COPY_TIME: Timestamp = (1, 0);
 /// A copy that no run has used for this long is deleted.
 const UNUSED_MAX: Duration = Duration::from_hours(7 * 24);

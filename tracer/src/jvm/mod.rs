@@ -10,6 +10,7 @@
 mod archive;
 mod bytecode;
 mod changes;
+pub(crate) mod class_archive;
 mod class_file;
 mod class_path;
 pub(crate) mod copies;
@@ -17,6 +18,7 @@ mod helper;
 pub(crate) mod library;
 mod origin;
 mod probes;
+mod repack;
 #[cfg(test)]
 mod tests;
 mod thread_dump;
@@ -29,6 +31,3 @@ pub use library::{Position, Probe};
 pub(crate) use origin::is_common_jni;
 pub use origin::{Selection, is_of_jdk, is_own_class, site_name};
 pub use thread_dump::blocked_threads;
-
-/// The name of a JVM's executable.
-pub const EXECUTABLE: &str = "java";

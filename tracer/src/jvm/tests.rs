@@ -55,6 +55,59 @@ fn each_root_of_a_fat_jar_gets_a_helper_and_libraries_get_none() {
 }
 
 #[test]
+fn a_copy_keeps_the_names_times_and_comments_of_its_jar() {
+    let time = zip::DateTime::from_date_and_time(2026, 5, 2, 3, 4, 6).unwrap();
+    let options = SimpleFileOptions::default().last_modified_time(time).unix_permissions(0o751);
+    let mut writer = zip::ZipWriter::new(Cursor::new(Vec::new()));
+    writer.set_comment("release 7").unwrap();
+    for (path, bytes, is_zip64) in
+        [("a/A.class", class("a/A"), false), ("cafXX.txt", vec![7; 99], true)]
+    {
+        writer.start_file(path, options.large_file(is_zip64)).unwrap();
+        writer.write_all(&bytes).unwrap();
+    }
+
+    // zip(1) writes UTF-8 without the flag for it, and an executable jar begins with a script.
+    let mut original = [&b"#!/bin/sh\n"[..], &writer.finish().unwrap().into_inner()].concat();
+    for at in Vec::from_iter(memchr::memmem::find_iter(&original, "XX.txt")) {
+        original[at..at + 2].copy_from_slice("é".as_bytes());
+    }
+    let copy =
+        Rewriting::new(&Selection::default(), "7").jar("a.jar", &original, 0).unwrap().unwrap();
+    assert!(copy.starts_with(b"#!/bin/sh\n"));
+
+    let mut copy = zip::ZipArchive::new(Cursor::new(copy)).unwrap();
+    assert_eq!((copy.len(), copy.comment()), (3, &b"release 7"[..]));
+    for (index, name) in ["a/A.class", "café.txt"].into_iter().enumerate() {
+        let mut entry = copy.by_index(index).unwrap();
+        assert_eq!((entry.name_raw(), entry.last_modified()), (name.as_bytes(), Some(time)));
+        assert_eq!(entry.unix_mode(), Some(0o100_751));
+        assert!(std::io::copy(&mut entry, &mut std::io::sink()).unwrap() > 0);
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_copy_may_have_more_entries_than_a_plain_zip_file() {
+    let mut writer = zip::ZipWriter::new(Cursor::new(Vec::new()));
+    let stored = SimpleFileOptions::default().compression_method(zip::CompressionMethod::Stored);
+    (0..u16::MAX).for_each(|it| writer.start_file(it.to_string(), stored).unwrap());
+    let original = writer.finish().unwrap().into_inner();
+
+    let added = [("a/B.class".to_owned(), vec![7])].into();
+    let copy = repack::repack(&original, added, |_| true).unwrap();
+    assert_eq!(names(&copy).len(), usize::from(u16::MAX) + 1);
+}
+
+#[test]
+fn a_class_archive_is_known_by_its_contents() {
+    use class_archive::Layer;
+    assert_eq!(Layer::of(&[0xa2, 0xab, 0x0b, 0xf0, 7][..]), Some(Layer::Base));
+    assert_eq!(Layer::of(&[0xa8, 0xab, 0x0b, 0xf0, 7][..]), Some(Layer::Top));
+    assert_eq!(Layer::of(&b"notes.jsa"[..]), None);
+}
+
+#[test]
 fn prefixes_select_packages_with_dots_and_single_methods() {
     let list = |it: &str| vec![it.to_owned()];
     let selection = Selection::new(&[], &list("io.netty.Pool::take"), &list("a.util"));
@@ -84,20 +137,38 @@ fn a_copy_is_made_once_and_a_cache_that_cannot_be_written_is_an_error() {
     assert!(copy_in(&directory.path().join("absent")).is_err());
 }
 
-/// A dump of threads, each with its calls and locks from the innermost on.
-fn dump(threads: &[&str], deadlocks: &str) -> Vec<(String, Option<String>)> {
+/// The calls and locks of a thread, from the innermost on.
+fn stack(thread: &str) -> String {
     let line = |it: &str| match it.split_once(' ') {
+        Some(("is", state)) => format!("   java.lang.Thread.State: {state} (on object monitor)\n"),
         Some(("wants", lock)) => format!("\t- waiting to lock <0x{lock}> (a a.State)\n"),
         Some(("parks", lock)) => format!(
             "\t- parking to wait for  <0x{lock}> (a java.util.concurrent.locks.ReentrantLock$NonfairSync)\n"
         ),
+        Some(("waits", "?")) => "\t- waiting on <no object reference available>\n".to_owned(),
         Some(("waits", lock)) => format!("\t- waiting on <0x{lock}> (a a.State)\n"),
+        Some(("relocks", lock)) => {
+            format!("\t- waiting to re-lock in wait() <0x{lock}> (a a.State)\n")
+        }
         Some((_, lock)) => format!("\t- locked <0x{lock}> (a a.State)\n"),
         None => format!("\tat {it}(A.java:3)\n"),
     };
-    let thread = |(at, it): (usize, &&str)| {
-        format!("\"t{at}\" #{at} prio=5\n{}\n", String::from_iter(it.split(", ").map(line)))
-    };
+    thread.split(", ").map(line).collect()
+}
+
+/// HotSpot's report of threads of which each waits for the next.
+fn deadlock(chain: &[&str]) -> String {
+    let waits =
+        "\"worker\":\n  waiting for a lock,\n  which is held by \"worker\"\n".repeat(chain.len());
+    let stacks = String::from_iter(chain.iter().map(|it| format!("\"worker\":\n{}", stack(it))));
+    format!(
+        "Found one Java-level deadlock:\n{waits}\nJava stack information for the threads listed above:\n{stacks}"
+    )
+}
+
+/// A dump of threads that all have the same name.
+fn dump(threads: &[&str], deadlocks: &str) -> Vec<(String, Option<String>)> {
+    let thread = |(at, it): (usize, &&str)| format!("\"worker\" #{at} prio=5\n{}\n", stack(it));
     let threads = String::from_iter(threads.iter().enumerate().map(thread));
 
     let log = format!(
@@ -138,9 +209,44 @@ fn waits_are_followed_to_a_cycle_or_to_a_holder() {
 fn the_owner_of_an_explicit_lock_is_that_of_the_list_of_deadlocks() {
     let threads =
         ["jdk.Unsafe.park, parks 2, a.AutoLock.acquire, a.A.put, has 1", "a.A.trim, wants 1"];
-    let listed = "waiting for ownable synchronizer 0x0002, (a Sync),\n  which is held by \"t1\"\n";
-    assert_eq!(holders(dump(&threads, listed)), ["a/A::put", "a/A::trim"]);
+    assert_eq!(holders(dump(&threads, &deadlock(&threads))), ["a/A::put", "a/A::trim"]);
     assert_eq!(holders(dump(&threads, "")), [""; 0]);
+
+    // HotSpot begins its list at a thread that only queues.
+    let [put, trim] = threads;
+    let (behind_monitor, behind_lock) = ("a.A.read, wants 1", "a.A.scan, parks 2");
+    for chain in [[behind_monitor, put, trim], [behind_lock, trim, put]] {
+        let all = [behind_monitor, behind_lock, put, trim];
+        assert_eq!(holders(dump(&all, &deadlock(&chain))), ["a/A::put", "a/A::trim"]);
+    }
+
+    let ring = ["a.A.one, parks 1", "a.A.two, parks 2", "a.A.three, parks 3"];
+    assert_eq!(holders(dump(&ring, &deadlock(&ring))), ["a/A::one", "a/A::three", "a/A::two"]);
+}
+
+#[test]
+fn a_compiled_wait_has_released_one_of_its_monitors() {
+    let (put, trim) = ("a.A.size, wants 2, a.A.put, has 1", "a.A.get, wants 1, a.A.trim, has 2");
+    for idle in [
+        "is WAITING, java.lang.Object.wait0, waits ?, a.A.idle, has 1",
+        "is WAITING, java.lang.Object.wait, waits ?, a.A.idle, has 7, a.A.run, has 1",
+        "is WAITING, java.lang.Object.wait, waits ?, a.A.idle, relocks 1",
+    ] {
+        for threads in [[idle, put, trim], [put, trim, idle]] {
+            assert_eq!(holders(dump(&threads, "")), ["a/A::put", "a/A::trim"], "{idle}");
+            assert_eq!(dump(&threads, "").len(), 2, "{idle}");
+        }
+    }
+
+    // It keeps the other monitors, so a nested wait can hold up a thread.
+    let nested = "is WAITING, java.lang.Object.wait, waits ?, a.A.take, has 2, a.A.drain, has 1";
+    assert_eq!(holders(dump(&[nested, "a.A.read, wants 1"], "")), ["a/A::drain"]);
+    let alone = "is WAITING, java.lang.Object.wait, waits ?, a.A.idle, has 1";
+    assert_eq!(holders(dump(&[alone, "a.A.read, wants 1"], "")), [""; 0]);
+
+    // Once it is notified, it waits for the monitor, and can close a cycle.
+    let notified = nested.replace("WAITING", "BLOCKED");
+    assert_eq!(holders(dump(&[&notified, trim], "")), ["a/A::drain", "a/A::trim"]);
 }
 
 proptest! {

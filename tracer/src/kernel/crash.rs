@@ -9,7 +9,7 @@ use nix::libc;
 
 use crate::kernel::state::Kernel;
 use crate::kernel::unwinder::Unwinder;
-use crate::origin::{is_interpreter, is_of_system};
+use crate::origin::{Runtime, is_system_library};
 use crate::process::program::{ChildCrash, Crash, Exit};
 use crate::process::signals::{Signals, bit};
 use crate::symbols::frames;
@@ -61,7 +61,7 @@ impl Kernel {
 
         // A server shares its shell or its interpreter with unrelated tools.
         let has_own_code = by_signal.as_ref().is_some_and(|it| !it.place.is_empty())
-            || !(is_interpreter(&process.name) || is_of_system(&process.name));
+            || process.runtime == Runtime::Native && !is_system_library(&process.name);
         let is_of_server = self.processes.has_server_command(index)
             || has_own_code && self.processes.has_server_executable(index);
 

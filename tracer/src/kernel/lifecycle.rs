@@ -16,13 +16,13 @@ use crate::error::TraceError;
 use crate::fs::file::link_of;
 use crate::fs::mappings::Mapping;
 use crate::fs::watch::CrashPoint;
-use crate::jvm;
 use crate::kernel::digest::hash;
 use crate::kernel::state::Kernel;
+use crate::origin;
 use crate::patching::go_draws::{self, Loaded};
 use crate::patching::rdrand;
 use crate::process::program::{Exit, Output, ProcessId};
-use crate::process::table::{Process, ProcessIndex, executable_name};
+use crate::process::table::{Process, ProcessIndex, executable_name, runtime_of};
 use crate::scheduler::keys::Subject;
 use crate::scheduler::thread::Thread;
 use crate::symbols::Runtime;
@@ -63,7 +63,8 @@ impl Kernel {
     /// Makes the sites and the `rdrand` instructions of a private file mapping trap.
     pub(crate) fn patch_code(&mut self, at: usize, file: &File, bytes: Range<u64>, address: u64) {
         self.gdb(|gdb, _| gdb.lift_breakpoints(self.scheduler[at].process));
-        let has_classes = self.view.classes.is_some() && self.process(at).name == jvm::EXECUTABLE;
+        let has_classes =
+            self.view.classes.is_some() && self.process(at).runtime == origin::Runtime::Jvm;
         self.breakpoints.on_map(&self.scheduler[at], file, address, has_classes);
         if !rdrand::patch(self.scheduler[at].id, file, bytes, address) {
             let path = link_of(file).unwrap_or_default();
@@ -118,6 +119,7 @@ impl Kernel {
         self.breakpoints.forget(index);
         self.processes[index].forget(None);
         self.processes[index].name = executable_name(process);
+        self.processes[index].runtime = runtime_of(process);
         self.processes[index].command =
             hash(&std::fs::read(format!("/proc/{process}/cmdline")).unwrap_or_default());
         self.name_in_journal(thread);

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::path::PathBuf;
 
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use crate::computer::Computer;
 use crate::fs::directory::Inode;
@@ -34,4 +34,6 @@ pub(crate) struct Classes {
     pub(crate) jars: FxHashMap<(Inode, u64), Option<PathBuf>>,
     /// By the root of the packages, as a process sees it.
     pub(crate) roots: FxHashMap<(ProcessIndex, PathBuf), Option<PathBuf>>,
+    /// The JVMs that have named a static class archive.
+    pub(crate) with_base_archive: FxHashSet<ProcessIndex>,
 }

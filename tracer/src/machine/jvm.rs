@@ -7,11 +7,11 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use super::api::Machine;
-use crate::jvm::EXECUTABLE;
 use crate::jvm::copies::{COPIES, Copies};
 use crate::kernel::view::Classes;
 use crate::launch::spawn::block_spawns;
 use crate::namespaces::rootfs::{Access, Rootfs};
+use crate::origin::Runtime;
 use crate::process::program::{ProcessId, Program};
 
 impl Machine {
@@ -23,8 +23,8 @@ impl Machine {
     pub fn rewrite_classes(&mut self, cache: PathBuf) -> io::Result<()> {
         std::fs::create_dir_all(&cache)?;
         let copies = Copies { cache, selection: self.kernel.breakpoints.scope.of_classes() };
-        self.kernel.view.classes =
-            Some(Classes { copies, jars: Default::default(), roots: Default::default() });
+        let (jars, roots, with_base_archive) = Default::default();
+        self.kernel.view.classes = Some(Classes { copies, jars, roots, with_base_archive });
         Ok(())
     }
 
@@ -51,7 +51,7 @@ impl Machine {
     pub fn has_jvm(&self) -> bool {
         let mut processes =
             (0..self.kernel.breakpoints.hosts).flat_map(|it| self.kernel.processes.on_host(it));
-        processes.any(|it| it.name == EXECUTABLE)
+        processes.any(|it| it.runtime == Runtime::Jvm)
     }
 
     /// The PIDs of a program's processes, in the caller's namespace.

@@ -12,7 +12,6 @@ use super::api::Machine;
 use crate::arch::registers::Registers;
 use crate::hang::{self, Obstacle, Task};
 use crate::kernel::unwinder::Unwinder;
-use crate::origin::is_interpreter;
 use crate::process::program::ProcessId;
 use crate::symbols::frames::{self, Frame};
 use crate::symbols::{Call, GoStacks, go_stacks};
@@ -45,7 +44,7 @@ impl Machine {
                 })
             }));
 
-            if is_interpreter(&self.kernel.processes[process].name) {
+            if self.kernel.processes[process].runtime.is_interpreter() {
                 all.extend(candidates.iter().filter_map(|it| it.task(&[])));
             } else {
                 all.extend(of_go(any, &candidates).unwrap_or_else(|| of_native(any, &candidates)));

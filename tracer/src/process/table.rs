@@ -9,6 +9,7 @@ use nix::unistd::Pid;
 use rustc_hash::{FxHashMap, FxHashSet};
 use rustix::process::{PidfdGetfdFlags, pidfd_getfd};
 
+use crate::origin::Runtime;
 use crate::process::program::ProcessId;
 use crate::time::Nanos;
 use crate::tracee::pidfd_of;
@@ -20,6 +21,7 @@ pub(crate) struct Process {
     pub(crate) id: Pid,
     /// The name of its executable.
     pub(crate) name: String,
+    pub(crate) runtime: Runtime,
     pub(crate) host: usize,
     /// The program that the process belongs to. Children inherit it.
     pub(crate) program: ProcessId,
@@ -57,6 +59,7 @@ impl Process {
         Process {
             id,
             name: executable_name(id),
+            runtime: runtime_of(id),
             command: 0,
             has_listened: false,
             stderr: Vec::new(),
@@ -113,6 +116,10 @@ impl Process {
 pub(crate) fn executable_name(process: Pid) -> String {
     let path = std::fs::read_link(format!("/proc/{process}/exe")).unwrap_or_default();
     path.file_name().unwrap_or_default().to_string_lossy().escape_debug().to_string()
+}
+
+pub(crate) fn runtime_of(process: Pid) -> Runtime {
+    Runtime::of_file(format!("/proc/{process}/exe").as_ref()).unwrap_or_default()
 }
 
 /// All processes that were ever started, by [`ProcessIndex`].

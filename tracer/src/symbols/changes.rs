@@ -85,7 +85,7 @@ fn parse<'a>(path: &Path, cache: &'a ReadCache<&'a File>) -> Result<Elf<'a>, Inc
     }
 
     let file_name = path.file_name().unwrap_or_default().to_string_lossy();
-    match native::refusal(path, &file_name) {
+    match native::refusal(&elf, path, &file_name) {
         _ if is_go(&elf) => Ok(elf),
         Some(NoSites::Interpreter) => Err(refuse(path, "is an interpreter or a virtual machine")),
         _ if elf.symbol_table().is_none() => Err(refuse(path, NoSites::Stripped)),

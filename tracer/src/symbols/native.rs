@@ -32,7 +32,7 @@ pub(super) fn read(
 ) -> Result<Vec<Candidate>, NoSites> {
     let file_name: Arc<str> = path.file_name().unwrap_or_default().to_string_lossy().into();
     let is_included = filter.is_in_scope("", &file_name, &path.to_string_lossy(), false);
-    let mut refusal = origin::refusal(path, &file_name).filter(|_| !is_included);
+    let mut refusal = origin::refusal(elf, path, &file_name).filter(|_| !is_included);
     if let Some(refusal) = refusal.take_if(|_| filter.functions.is_empty()) {
         return Err(refusal);
     }
@@ -80,9 +80,9 @@ pub(super) fn place(
     address: u64,
     offset: u64,
 ) -> Option<(String, Option<u64>)> {
-    // Only the name counts, because a product may install its libraries in /usr/lib.
+    // The directory does not count, because a product may install its libraries in /usr/lib.
     let file_name = path.file_name()?.to_string_lossy();
-    if let Some(NoSites::Foreign) = origin::refusal(Path::new(""), &file_name) {
+    if let Some(NoSites::Foreign) = origin::refusal(elf, Path::new(""), &file_name) {
         return None;
     }
 
@@ -101,7 +101,7 @@ pub(super) fn place(
 /// See [`super::frames::calls`].
 pub(super) fn calls(elf: &Elf<'_>, path: &Path, addresses: &[u64]) -> Option<Vec<Vec<Call>>> {
     let file_name = path.file_name()?.to_string_lossy();
-    let is_foreign = origin::refusal(Path::new(""), &file_name).is_some();
+    let is_foreign = origin::refusal(elf, Path::new(""), &file_name).is_some();
     let text = Text::read(elf, None)?;
     let source = Source::read(elf, &text, addresses, &|_| false).unwrap_or_default();
     let product = Product::new(&text, file_name.into(), is_foreign);

@@ -6,6 +6,7 @@
 use std::fs::File;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use nix::libc;
@@ -15,9 +16,12 @@ use crate::computer::Use;
 use crate::error::TraceError;
 use crate::fs::directory::{inode_of, open_dir_in, open_path_in, root_of};
 use crate::fs::file::proc_path;
+use crate::fs::inodes::Times;
+use crate::jvm::class_archive::Layer;
 use crate::jvm::copies::{COPIES, Copy, root_of_class};
-use crate::jvm::{EXECUTABLE, is_jar};
+use crate::jvm::is_jar;
 use crate::kernel::state::Kernel;
+use crate::origin::Runtime;
 use crate::syscalls::paths::{AT_FDCWD, absolute_path, open_arguments};
 use crate::tracee;
 
@@ -38,7 +42,7 @@ pub(super) fn substitute(
         _ => return Ok(None),
     };
     let process = kernel.process(at);
-    let is_tested = process.name == EXECUTABLE && process.host < kernel.breakpoints.hosts;
+    let is_tested = process.runtime == Runtime::Jvm && process.host < kernel.breakpoints.hosts;
     let writes = open_arguments(r)
         .is_some_and(|(_, _, flags)| flags & (libc::O_ACCMODE | libc::O_CREAT) != 0);
     if kernel.view.classes.is_none() || !is_tested || writes {
@@ -61,11 +65,16 @@ pub(super) fn substitute(
 }
 
 fn replacement(kernel: &mut Kernel, at: usize, path: &Path) -> io::Result<Option<PathBuf>> {
-    let copy = match path.extension().unwrap_or_default().as_bytes() {
-        b"jsa" => return Ok(jdk_archive(kernel, at, path)),
-        b"class" if !is_data(kernel, at, path) => copy_of_class(kernel, at, path)?,
-        _ if is_jar(path) && !is_data(kernel, at, path) => copy_of_jar(kernel, at, path)?,
-        _ => None,
+    if is_data(kernel, at, path) {
+        return Ok(None);
+    }
+
+    let copy = if path.extension().is_some_and(|it| it == "class") {
+        copy_of_class(kernel, at, path)?.inspect(|copy| _ = keep_time(kernel, at, path, copy))
+    } else if is_jar(path) {
+        copy_of_jar(kernel, at, path)?
+    } else {
+        return Ok(jdk_archive(kernel, at, path));
     };
     Ok(copy.map(|it| Path::new(COPIES).join(it)))
 }
@@ -78,6 +87,16 @@ fn is_data(kernel: &Kernel, at: usize, path: &Path) -> bool {
 
 /// The product's archive has the original classes. A JVM would refuse it, and then use none at all.
 fn jdk_archive(kernel: &mut Kernel, at: usize, path: &Path) -> Option<PathBuf> {
+    let layer = Layer::of(open_file(kernel, at, path)?)?;
+    let process = kernel.scheduler[at].process;
+    let with_base = &mut kernel.view.classes.as_mut()?.with_base_archive;
+    match layer {
+        Layer::Base => _ = with_base.insert(process),
+        // In `BASE:TOP`, only a dynamic archive may come second. A JVM that refuses it keeps the base.
+        Layer::Top if with_base.contains(&process) => return None,
+        Layer::Top => {}
+    }
+
     let executable = std::fs::read_link(format!("/proc/{}/exe", kernel.scheduler[at].id)).ok()?;
     let home = executable.ancestors().nth(2).filter(|it| !path.starts_with(it))?;
     let archive = home.join(JDK_ARCHIVE);
@@ -126,6 +145,18 @@ fn copy_of_class(kernel: &mut Kernel, at: usize, path: &Path) -> io::Result<Opti
     note(kernel, &copy);
     copy.sources.iter().for_each(|it| record(kernel, at, root.join(it)));
     Ok(known_class(kernel, at, path))
+}
+
+/// Gives the copy of a class file the mtime of its original. Clojure, for one, ignores a class that
+/// is older than its source.
+fn keep_time(kernel: &mut Kernel, at: usize, original: &Path, copy: &Path) -> Option<()> {
+    let about = open_file(kernel, at, original)?.metadata().ok()?;
+    let copy = File::open(kernel.view.classes.as_ref()?.copies.cache.join(copy)).ok()?;
+
+    let modified = (about.mtime(), about.mtime_nsec() as u32);
+    let now = kernel.file_time(at);
+    *kernel.inodes.times(inode_of(&copy).ok()?, None, now) = Times::all(modified);
+    Some(())
 }
 
 fn known_class(kernel: &Kernel, at: usize, path: &Path) -> Option<PathBuf> {

@@ -8,6 +8,7 @@ use std::path::Path;
 
 use results::manifest::file_digest;
 use results::scenario::Overrides;
+use tracer::origin::Runtime;
 
 use super::{Places, System, is_program};
 use crate::host::shell::quoted;
@@ -15,9 +16,23 @@ use crate::host::shell::quoted;
 /// The placeholder for the path of `--binary`. It is undefined without that flag.
 const OWN_BINARY: &str = "{binary}";
 
-/// Interpreters and launchers, which `--binary` must not replace.
-pub(super) const INTERPRETERS: [&str; 8] =
-    ["sh", "bash", "env", "python", "python3", "java", "node", "ruby"];
+/// The usual names of interpreters and launchers.
+const INTERPRETERS: [&str; 7] = ["sh", "bash", "env", "python", "java", "node", "ruby"];
+
+/// Whether a program runs whatever its arguments name. The contents of its file decide. Its name
+/// counts only if they cannot: if it is not installed, is a version manager's script, or is one of
+/// many utilities.
+pub(super) fn is_interpreter(program: &str, file: Option<&Path>) -> bool {
+    match file.and_then(Runtime::of_file) {
+        Some(Runtime::Jvm | Runtime::Interpreter | Runtime::Shell) => true,
+        Some(Runtime::Native) => false,
+        Some(Runtime::Utility) | None => {
+            let name = program.rsplit('/').next().unwrap_or_default();
+            INTERPRETERS
+                .contains(&name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.'))
+        }
+    }
+}
 
 impl System {
     /// Applies the scenario's `env`, `args` and `binary`.
@@ -37,7 +52,7 @@ impl System {
             return Err("the nodes run in images: mount your build as a volume".to_owned());
         }
         let file = std::fs::metadata(path).map_err(|error| error.to_string())?;
-        self.mark_binary()?;
+        self.mark_binary(places)?;
         let commands = self.node_commands();
         for part in commands.iter().flatten().filter(|part| part.contains(OWN_BINARY)) {
             if part.contains(&format!("{OWN_BINARY}/")) && !file.is_dir() {
@@ -74,20 +89,22 @@ impl System {
     }
 
     /// The part of the commands that `--binary` would replace.
-    pub fn product(&self) -> Option<String> {
-        (!self.has_images()).then(|| self.clone().mark_binary().ok())?
+    pub fn product(&self, places: &Places) -> Option<String> {
+        (!self.has_images()).then(|| self.clone().mark_binary(places).ok())?
     }
 
     /// Replaces the product in all commands with [`OWN_BINARY`], and returns it. The product is the key
     /// `binary`, else `builds`, else the program of `command`.
-    fn mark_binary(&mut self) -> Result<String, String> {
+    fn mark_binary(&mut self, places: &Places) -> Result<String, String> {
         let mut product = if self.binary.is_empty() { &self.builds } else { &self.binary }.clone();
         if !self.mark_product(&product) {
             product.clone_from(&self.node_commands()[0][0]);
-            if !self.binary.is_empty()
-                || INTERPRETERS
-                    .contains(&product.trim_start_matches("/usr").trim_start_matches("/bin/"))
-            {
+            // The user's own script or unbuilt program is the product, whatever its name.
+            let file = self.find_program(&places.fill_known(&product), places);
+            let is_installed =
+                !product.trim_start_matches("/usr").trim_start_matches("/bin/").contains('/');
+            let name = if is_installed { product.as_str() } else { "" };
+            if !self.binary.is_empty() || is_interpreter(name, file.as_deref()) {
                 return Err(format!(
                     "set `binary` in the file of system {} to the part of `command` to replace",
                     self.name
@@ -229,6 +246,17 @@ mod tests {
         let text = "binary = \"x\"\nbuild = [\"x\", \"keygen\"]\nbuilds = \"{cache_dir}/keys\"";
         let system = with_binary(crate::system::tests::parse(text).unwrap(), "/bin/sh").unwrap();
         assert_eq!(system.build, [OWN_BINARY, "keygen"]);
+    }
+
+    #[test]
+    fn an_interpreter_is_known_by_its_contents() {
+        let directory = tempfile::tempdir().unwrap();
+        let [server, shell] = ["node", "server"].map(|it| directory.path().join(it));
+        std::os::unix::fs::symlink(std::env::current_exe().unwrap(), &server).unwrap();
+        std::os::unix::fs::symlink("/bin/bash", &shell).unwrap();
+
+        assert!(!is_interpreter("node", Some(&server)) && is_interpreter("server", Some(&shell)));
+        assert!(is_interpreter("python3.12", None) && !is_interpreter("server", None));
     }
 
     #[test]

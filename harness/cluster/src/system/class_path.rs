@@ -6,7 +6,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use tracer::jvm::{EXECUTABLE, is_jar, jars_below, with_dependencies};
+use tracer::jvm::{is_jar, jars_below, with_dependencies};
+use tracer::origin::Runtime;
 
 use super::{Places, System};
 
@@ -22,7 +23,7 @@ impl System {
         let arguments = Vec::from_iter(texts.iter().flat_map(|it| arguments(it)));
 
         let mut found = BTreeSet::new();
-        if arguments.iter().any(|it| Path::new(it).ends_with(EXECUTABLE)) {
+        if arguments.iter().any(|it| self.is_jvm(it, places)) {
             let lists = arguments.windows(2).filter(|pair| OPTIONS.contains(&pair[0].as_str()));
             let of_env = self.env.get("CLASSPATH").map(|it| places.fill_known(it));
             for list in lists.map(|pair| &pair[1]).chain(&of_env) {
@@ -48,6 +49,12 @@ impl System {
             }
         }
         found.into_iter().collect()
+    }
+
+    /// Only the name is known of `$JAVA_HOME/bin/java`, and of a version manager's script.
+    fn is_jvm(&self, word: &str, places: &Places) -> bool {
+        let runtime = self.find_program(word, places).and_then(|it| Runtime::of_file(&it));
+        runtime.map_or(Path::new(word).ends_with("java"), |it| it == Runtime::Jvm)
     }
 }
 

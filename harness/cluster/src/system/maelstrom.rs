@@ -97,10 +97,9 @@ pub fn runs_installed_program(program: &str, args: &[String]) -> bool {
         let file = Path::new(file).canonicalize();
         file.is_ok_and(|file| file.is_file() && !roots.any(|root| file.starts_with(root)))
     };
-    let name = program.rsplit('/').next().unwrap_or_default();
-    let name = name.trim_end_matches(|it: char| it.is_ascii_digit() || it == '.');
     let script = args.iter().find(|it| !["-jar", "-u"].contains(&it.as_str()));
-    match super::binary::INTERPRETERS.contains(&name) {
+    let file = program.contains('/').then_some(Path::new(program));
+    match super::binary::is_interpreter(program, file) {
         true => !script.is_some_and(|it| is_own(it)),
         false => is_program(Path::new(program)) && !is_own(program),
     }

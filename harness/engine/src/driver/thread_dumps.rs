@@ -12,7 +12,8 @@ use nix::sys::signal::Signal;
 use protocol::NodeId;
 use results::RunDir;
 use tracer::hang::Task;
-use tracer::jvm::{EXECUTABLE, blocked_threads};
+use tracer::jvm::blocked_threads;
+use tracer::origin::Runtime;
 
 use super::record::records::Records;
 use super::stacks::keep_stuck;
@@ -112,5 +113,6 @@ fn threads_of_jvm(pid: i32) -> Option<u32> {
 
     let caught = u64::from_str_radix(field("SigCgt:")?, 16).ok()?;
     let handles_quit = caught & 1 << (Signal::SIGQUIT as u32 - 1) != 0;
-    (field("Name:")? == EXECUTABLE && handles_quit).then(|| field("Threads:")?.parse().ok())?
+    let is_jvm = Runtime::of_file(format!("/proc/{pid}/exe").as_ref()) == Some(Runtime::Jvm);
+    (is_jvm && handles_quit).then(|| field("Threads:")?.parse().ok())?
 }

@@ -17,6 +17,7 @@ use std::time::Duration;
 use cluster::manifest::{Entry, Listing, Manifest};
 use cluster::system::{built_in_names, is_compose, split_version};
 use results::{Settings, Span};
+use tracer::origin::Runtime;
 
 use crate::frontend::{Frontend, usage};
 use crate::launcher::Launcher;
@@ -339,8 +340,14 @@ fn first_line(path: &Path) -> String {
 fn is_shell(path: &Path) -> bool {
     let first_line = first_line(path);
     let program = first_line.strip_prefix("#!").or(path.to_str()).unwrap_or_default();
-    let mut names = program.split_whitespace().filter_map(|it| it.rsplit('/').next());
-    names.any(|name| SHELLS.contains(&name))
+
+    // The name decides for what `env` looks up, and for a link to BusyBox.
+    program.split_whitespace().map(Path::new).any(|word| {
+        match word.is_absolute().then(|| Runtime::of_file(word)).flatten() {
+            Some(Runtime::Utility) | None => SHELLS.iter().any(|it| word.ends_with(it)),
+            Some(runtime) => runtime == Runtime::Shell,
+        }
+    })
 }
 
 /// Whether a file has code, other than that of a shell.

@@ -217,6 +217,9 @@ fn start_error(why: &str, recorder: &Recorder, run_dir: &RunDir) -> String {
     if manifest.caveats.iter().any(|it| it.contains("io_uring")) {
         error += "\nif the server needs io_uring, run it in real time: --mode tcp";
     }
+    if manifest.scenario.jvm_sites == Some(true) {
+        error += "\nthe JVM ran rewritten copies of its classes: if the server starts without them, set `jvm_sites = false`";
+    }
     error
 }
 

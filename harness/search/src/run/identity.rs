@@ -103,7 +103,9 @@ impl Prepared {
 
     /// The file or directory that `--binary` names, or would replace.
     pub fn product(&self) -> Option<PathBuf> {
-        let own = || system::fill(&self.built.system.product()?, &self.built.places).ok();
+        let own = || {
+            system::fill(&self.built.system.product(&self.built.places)?, &self.built.places).ok()
+        };
         let name = self.scenario.binary.clone().or_else(own)?;
         std::path::absolute(self.program(&name)).ok().filter(|it| it.exists())
     }

@@ -9,8 +9,10 @@ use rustc_hash::FxHashSet;
 use super::dwarf::{Frame, Source};
 use super::names::{Name, is_standard};
 use super::text::Text;
-use crate::origin::{is_interpreter, is_listed, is_of_system, is_own_file};
-use crate::symbols::NoSites;
+use crate::origin::{
+    Runtime, is_listed, is_own_file, is_system_library, is_virtual_machine_library,
+};
+use crate::symbols::{Elf, NoSites};
 
 const CRATES: &str = "__rustc std_detect panic_* compiler_builtins addr2line gimli object adler* \
     miniz_oxide rustc_demangle hashbrown memchr libc tokio* mio futures* async_* serde* bytes \
@@ -21,17 +23,23 @@ const C_RUNTIME: &str = "__* _start _init _fini _dl_* _GLOBAL_* _Unwind_* _obsta
     register_tm_clones deregister_tm_clones atexit std::* operator je_* _rjem_* mi_* _mi_* tc_* \
     tcmalloc::* malloc calloc realloc free abort";
 
-/// Returns the reason to reject a file, if its path shows that it is not part of the product.
-pub(in crate::symbols) fn refusal(path: &Path, file_name: &str) -> Option<NoSites> {
+/// Returns the reason to reject a file, if its contents or its path show that it is not part of the product.
+pub(in crate::symbols) fn refusal(elf: &Elf<'_>, path: &Path, file_name: &str) -> Option<NoSites> {
+    let runtime = Runtime::of_elf(elf);
     let is_library = file_name.contains(".so");
     let is_module = path.iter().any(|it| it == "lib-dynload" || it == "site-packages")
         || path.with_file_name("libjava.so").exists();
     let is_installed =
         ["/lib", "/lib64", "/usr/lib", "/usr/lib64"].iter().any(|it| path.starts_with(it));
-    if is_interpreter(file_name) || (is_library && is_module) {
+
+    if runtime.is_interpreter()
+        || is_virtual_machine_library(file_name)
+        || (is_library && is_module)
+    {
         return Some(NoSites::Interpreter);
     }
-    (is_of_system(file_name) || (is_library && is_installed)).then_some(NoSites::Foreign)
+    let is_of_system = is_system_library(file_name) || (is_library && is_installed);
+    (runtime != Runtime::Native || is_of_system).then_some(NoSites::Foreign)
 }
 
 /// What is known about the product in one binary.

@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 use object::{Object as _, ObjectSection as _};
 
 use super::names::Name;
+use crate::origin::Runtime;
 use crate::symbols::{Image, Kind, NoSites, Scope, Site};
 
 const C: &str = "#include <pthread.h>
@@ -260,12 +261,12 @@ fn names_are_plain() {
 fn foreign_and_stripped_files_have_no_sites() {
     let directory = tempfile::tempdir().unwrap();
     let Some(file) = compile(directory.path(), "gcc -g -Wl,--build-id") else { return };
-    for path in ["/usr/lib/libapp.so.1", "/opt/lib/libstdc++.so.6", "/bin/bash"] {
+    for path in ["/usr/lib/libapp.so.1", "/opt/lib/libstdc++.so.6"] {
         assert!(matches!(read_as(&file, path, &["absent"]), Err(NoSites::Foreign)), "{path}");
         let sites = read_as(&file, path, &["put"]).unwrap().sites;
         assert!(functions(&sites) == ["put"] && !sites[0].is_in_scope);
     }
-    for path in ["/opt/java", "/bin/python3.12", "/opt/beam.smp", "/opt/lib-dynload/_ssl.so"] {
+    for path in ["/opt/libjvm.so", "/opt/lib-dynload/_ssl.so"] {
         assert!(matches!(read_as(&file, path, &[]), Err(NoSites::Interpreter)), "{path}");
     }
     assert!(read_as(&file, "/usr/lib/postgresql/bin/postgres", &[]).is_ok());
@@ -278,6 +279,40 @@ fn foreign_and_stripped_files_have_no_sites() {
     assert!(matches!(read_as(&file, "/opt/app", &[]), Err(NoSites::Stripped)));
     let linked = read_as(&file, file.to_str().unwrap(), &[]).unwrap();
     assert_eq!(lines(&linked.sites, "put", Kind::Lock), [5]);
+}
+
+#[test]
+fn a_runtime_is_recognised_by_its_contents_and_not_by_its_name() {
+    let directory = tempfile::tempdir().unwrap();
+    let Some(server) = compile(directory.path(), "gcc -g") else { return };
+    for path in ["/opt/node", "/opt/java", "/bin/python3", "/bin/sh", "/opt/env", "/opt/libnode.so"]
+    {
+        assert!(read_as(&server, path, &[]).is_ok(), "{path}");
+    }
+    assert!(matches!(read_as("/bin/sh".as_ref(), "/opt/server", &[]), Err(NoSites::Foreign)));
+
+    let runtime_of = |code: &str| {
+        std::fs::write(directory.path().join("program.c"), code).unwrap();
+        let flags = ["program.c", "-o", "program", "-rdynamic"];
+        run(Command::new("gcc").current_dir(&directory).args(flags));
+        Runtime::of_file(&directory.path().join("program")).unwrap()
+    };
+    let calls =
+        |name| format!("int {name}() __attribute__((weak)); int main() {{ return {name}(); }}");
+    let defines = |name| format!("int {name}() {{ return 0; }} int main() {{}}");
+    for (code, runtime) in [
+        (calls("JLI_Launch"), Runtime::Jvm),
+        (calls("Py_Initialize"), Runtime::Native),
+        (calls("_ZN4node5StartEiPPc"), Runtime::Interpreter),
+        (defines("_ZN4node5StartEiPPc"), Runtime::Native),
+        (calls("napi_create_function"), Runtime::Native),
+        (defines("napi_create_function"), Runtime::Interpreter),
+        (calls("Py_BytesMain"), Runtime::Interpreter),
+    ] {
+        assert_eq!(runtime_of(&code), runtime, "{code}");
+    }
+    let python = directory.path().join("program");
+    assert!(matches!(read_as(&python, "/opt/server", &[]), Err(NoSites::Interpreter)));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use regex_lite::Regex;
-use tracer::origin::{is_of_system, is_own_file};
+use tracer::origin::{is_own_file, is_system_library};
 
 /// Functions that access memory for their caller. Unrelated races pass through the same ones.
 const LIBRARY_FUNCTIONS: &[&str] = &[
@@ -131,7 +131,7 @@ impl Frame {
         let is_listed = is_library_function(&name)
             || INTERCEPTORS.contains(&name.as_str())
             || LIBRARY_PLACES.iter().any(|it| frame.contains(it));
-        let is_runtime = is_of_system(module)
+        let is_runtime = is_system_library(module)
             || ["std::", "pthread_", "__tsan"].iter().any(|it| name.starts_with(it))
             || ["compiler-rt", "sanitizer_common", "tsan_"].iter().any(|it| place.contains(it));
         let is_foreign =
