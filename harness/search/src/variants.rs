@@ -16,7 +16,7 @@ use judge::finding::Finding;
 use judge::signature::{START, Signature};
 use judge::triage::finding::StoredFinding;
 use judge::triage::known::Known;
-use judge::triage::recurrence::{Presence, Recurrence};
+use judge::triage::recurrence::{Measurement, Presence, Recurrence};
 use judge::triage::statistics::Rate;
 use judge::triage::trial::{Role, Runs, Trial, Wanted};
 use results::scenario::{Branch, Mark, Mode};
@@ -317,7 +317,7 @@ impl VariationResults {
     }
 
     /// Whether the failure is gone, given its earlier rate.
-    pub fn recurrence(&self, before: Option<Rate>) -> Recurrence {
+    pub fn recurrence(&self, before: Option<Measurement>) -> Recurrence {
         Recurrence::of_sample(before, self.wanted.sample(&self.runs), 1)
     }
 
