@@ -46,8 +46,7 @@ pub fn split(cause: &str) -> (&str, &str) {
 /// The numbers that a message calls codes. After a bare `ERROR`, a number may be a time or a process.
 pub fn codes(message: &str) -> Vec<&str> {
     static CODES: LazyLock<Regex> = LazyLock::new(|| {
-        let named =
-            r#"(?i:errno|\b(?:err|error|exit|status|return)?_?code|\bstatus|\brc|os error)["']?[ :=(]{1,3}"#;
+        let named = r#"(?i:errno|\b(?:err|error|exit|status|return)?_?code|\bstatus|\brc|os error)["']?[ :=(]{1,3}"#;
         let called = r"(?i:exit|abort|\berr|\berror|\bret)[(=]|\berror |\bexit ";
         let number = r"-?(?:0x[0-9a-fA-F]{1,8}|[0-9]{1,5})";
         let pattern = format!(r#"(?:{named}|{called})({number})(?:$|[ ,;)\]"]|[.:](?:$| ))"#);

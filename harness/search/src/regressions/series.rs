@@ -126,9 +126,8 @@ impl Series<'_> {
                     let role = if first.is_none() { Role::OwnSeed } else { Role::Independent };
                     results.add(Kind::Unchanged, role, run);
                 }
-                RunResult::NeverServed(why) | RunResult::Unsupported(why) => {
-                    results.undecide(exit_code::USAGE, why.clone())
-                }
+                RunResult::NeverServed(why) => results.never_served(why),
+                RunResult::Unsupported(why) => results.undecide(exit_code::USAGE, why.clone()),
             }
 
             first.get_or_insert(finished.run_dir);
@@ -164,7 +163,11 @@ impl Series<'_> {
 
         let code = results.exit_code(count);
         if !matches!(code, exit_code::VALID | exit_code::VIOLATION) {
-            let why = results.undecided_because.as_deref().unwrap_or_default();
+            let why = results
+                .suspicion
+                .as_deref()
+                .or(results.undecided_because.as_deref())
+                .unwrap_or_default();
             let reason = format!("{} of {count} reruns are undecided: {why}", results.undecided);
             row.problem.get_or_insert(Problem { code, reason });
         }
@@ -230,6 +233,7 @@ impl Series<'_> {
         let code = results.exit_code_for(recurrence.presence);
         let reason = match code {
             exit_code::VIOLATION | exit_code::VALID => None,
+            _ if results.suspicion.is_some() => results.suspicion.clone(),
             _ if is_same_build => Some(format!(
                 "{recurrence}: if the fix is elsewhere, remove `binaries` from `[expect.evidence]`"
             )),
@@ -244,7 +248,8 @@ impl Series<'_> {
                 results.undecided_because.as_deref().unwrap_or_default()
             )),
         };
-        if code == exit_code::VIOLATION || before.is_some() || recurrence.has_lookalike {
+        let has_failed = [exit_code::VIOLATION, exit_code::HARNESS_FAILURE].contains(&code);
+        if has_failed || before.is_some() || recurrence.has_lookalike {
             let code = exit_code::worst(code, exit_code::UNKNOWN);
             row.problem = reason.map(|reason| Problem { code, reason });
         }
@@ -283,6 +288,7 @@ impl Series<'_> {
             signatures: results.signatures,
             other_failures: results.other_failures,
             unexpected: results.unexpected.into_iter().filter(|_| counts).collect(),
+            problem: row.problem.clone().or(results.suspicion.map(Problem::unknown)),
             ..row
         };
         row.concluded()
