@@ -356,10 +356,10 @@ pub fn conform() -> String {
             ("whitewater conform raft --raft", "the Raft test suite"),
         ],
         &[
-            ("0", "nothing failed"),
+            ("0", "every row passed, or was skipped"),
             ("1", "a rule or scenario failed"),
             ("2", "usage or configuration error"),
-            ("3", "interrupted, or nothing could be checked"),
+            ("3", "a row is inconclusive or missed, nothing was checked, or interrupted"),
             ("4", "harness failure: whitewater itself failed"),
         ],
     )

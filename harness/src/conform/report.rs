@@ -16,11 +16,12 @@ pub enum Status {
     /// The rule or scenario was exercised, and the system passed.
     Pass,
     Fail,
-    /// The rule or scenario needs an optional feature that the system lacks.
+    /// The rule or scenario needs an optional feature that the system lacks, or the system file
+    /// declares that it cannot occur.
     NotOffered,
-    /// The rule or scenario applies, but no run exercised it.
+    /// The rule or scenario applies, but no run exercised it, or a run was undecided.
     NotReached,
-    /// The workload did not notice deliberate damage. This does not affect the exit code.
+    /// The workload did not notice deliberate damage.
     Missed,
 }
 
@@ -72,12 +73,15 @@ impl Report {
         self.rows.iter().filter(|row| row.status == status).count()
     }
 
-    /// The exit code. A report in which nothing was exercised counts as undecided.
+    /// The exit code. It is 0 only if some row passed, and all others were skipped.
     pub fn exit_code(&self) -> u8 {
-        match (self.count(Status::Fail), self.count(Status::Pass)) {
-            (0, 0) => exit_code::UNKNOWN,
-            (0, _) => exit_code::VALID,
-            _ => exit_code::VIOLATION,
+        let (passed, skipped) = (self.count(Status::Pass), self.count(Status::NotOffered));
+        if self.count(Status::Fail) > 0 {
+            exit_code::VIOLATION
+        } else if passed > 0 && passed + skipped == self.rows.len() {
+            exit_code::VALID
+        } else {
+            exit_code::UNKNOWN
         }
     }
 
@@ -91,6 +95,7 @@ impl Report {
 
 impl Row {
     fn junit(&self) -> junit::Status {
+        let message = format!("{}: {}", self.status.label(), self.detail);
         match self.status {
             Status::Pass => junit::Status::Passed,
             Status::Fail => {
@@ -99,7 +104,34 @@ impl Row {
                 let details = fix.chain(run).collect();
                 junit::Status::Failed { message: self.detail.clone(), kind: None, details }
             }
-            other => junit::Status::Skipped(format!("{}: {}", other.label(), self.detail)),
+            Status::NotOffered => junit::Status::Skipped(message),
+            Status::NotReached | Status::Missed => junit::Status::Error(message),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pass_does_not_outweigh_an_undecided_row() {
+        for (second, code, element) in [
+            (Status::NotOffered, exit_code::VALID, "<skipped"),
+            (Status::NotReached, exit_code::UNKNOWN, "<error"),
+            (Status::Missed, exit_code::UNKNOWN, "<error"),
+            (Status::Fail, exit_code::VIOLATION, "<failure"),
+        ] {
+            let row = |status| {
+                let (id, title, detail) = Default::default();
+                Row { id, title, status, detail, fix: None, run_dir: None }
+            };
+            let (system, seed, options, costs) = Default::default();
+            let rows = vec![row(Status::Pass), row(second)];
+            let report = Report { system, suite: "raft", seed, rows, options, costs };
+
+            assert_eq!(report.exit_code(), code, "{second:?}");
+            assert!(report.junit().contains(element), "{second:?}");
         }
     }
 }

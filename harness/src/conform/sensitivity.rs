@@ -1,5 +1,6 @@
 //! Can the workload fail? In each of these runs whitewater itself does damage that no system
-//! survives, and the workload should report a violation. A miss is advice, not a failure.
+//! survives, and the workload should report a violation. A miss is no fault of the system, so it
+//! leaves the result undecided.
 
 use std::time::Duration;
 
@@ -75,6 +76,7 @@ pub fn check(request: &Request) -> Result<Vec<Row>> {
     let startup = Manifest::read(&dir.manifest())?.times.ready.unwrap_or(0);
     let outcome = match &verdict {
         Ok(it) if it.verdict == Overall::Valid => (Status::Pass, String::new()),
+        Ok(it) if it.verdict == Overall::Violation => (Status::Fail, findings(it)),
         Ok(it) => (Status::NotReached, findings(it)),
         Err(why) => (Status::NotReached, why.clone()),
     };

@@ -1,7 +1,7 @@
 //! Command lines as the client, and what `conform` says about a workload. The tool is a bash script
 //! that exits with 0 after an error reply, as redis-cli does.
 
-use results::exit_code::{USAGE, VALID, VIOLATION};
+use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
 use serde_json::Value as Json;
 
 use crate::own_networks::allows_with;
@@ -120,15 +120,18 @@ fn conform_says_which_damage_a_workload_notices() {
         "test",
         r#"t=$(dirname "$0")/tool k=k$WHITEWATER_INVOCATION; "$t" n1 set $k v; "$t" n1 get $k"#,
     );
-    let statuses = |flags: &str| {
+    let statuses = |flags: &str, code| {
         let command = format!("conform store.toml --mode lockstep --out out --format json {flags}");
-        let report = scene.whitewater(&command).expect(VALID).json();
+        let report = scene.whitewater(&command).expect(code).json();
         let rows = report["rows"].as_array().unwrap().iter();
         Vec::from_iter(rows.map(|it| format!("{} {}", it["id"], it["status"]).replace('"', "")))
     };
-    assert_eq!(statuses(""), ["control pass", "erase pass", "roll-back pass", "stay-down pass"]);
     assert_eq!(
-        statuses("--commands test"),
+        statuses("", VALID),
+        ["control pass", "erase pass", "roll-back pass", "stay-down pass"]
+    );
+    assert_eq!(
+        statuses("--commands test", UNKNOWN),
         ["control pass", "erase missed", "roll-back missed", "stay-down pass"]
     );
 }

@@ -41,6 +41,26 @@ fn the_reference_node_passes_every_scenario_that_it_can_reach() {
 
 #[test]
 #[ignore = "second tier"]
+fn only_a_declaration_excuses_a_situation_that_never_occurs() {
+    let scene = Scene::new("raft-suite-impossible");
+    let raft = include_str!("../../systems/raft.toml");
+    let suite = |declared: &str, flags: &str| {
+        let system = scene.file("s.toml", format!("{declared}\n{raft}"));
+        scene.whitewater(&format!("conform {system} --raft --out out {flags}"))
+    };
+
+    let unreached = "--option snapshot_entries=100000 --case idle-leader,late-snapshot";
+    suite("", unreached).expect(UNKNOWN);
+    let skipped = suite("impossible_cases.late-snapshot = 'no snapshots'", unreached).expect(VALID);
+    assert!(skipped.words().contains("declared impossible: no snapshots"), "{skipped}");
+
+    let failing = "--case split-vote --bug quorum-one-short";
+    suite("impossible_cases.split-vote = 'untrue'", failing).expect(VIOLATION);
+    suite("impossible_cases.figure-9 = 'unknown'", unreached).expect(USAGE);
+}
+
+#[test]
+#[ignore = "second tier"]
 fn each_scenario_catches_its_seeded_bug() {
     let scene = Scene::new("raft-suite-bugs");
     for (case, bug, expected) in [

@@ -373,6 +373,9 @@ impl System {
             }
         }
 
+        if let Some((id, _)) = self.impossible_cases.iter().find(|(_, why)| why.trim().is_empty()) {
+            return Err(format!("`impossible_cases.{id}` needs a reason"));
+        }
         if self.transient_errors.iter().any(|error| error.trim().is_empty()) {
             return Err("`transient_errors` has a blank string, which every log has".to_owned());
         }
@@ -450,6 +453,7 @@ mod tests {
             ("init = \"initdb\"", "x.toml:3:8: expected a command"),
             ("[files]\n\"data/a\" = \"\"\n\"{data_dir}/a\" = \"\"", "are the same file"),
             ("transient_errors = [\"\"]", "blank string"),
+            ("impossible_cases.split-vote = ' '", "needs a reason"),
             ("init = [[]]", "empty command"),
             ("[processes.main]\ncommand = [\"x\"]", "reserved"),
             ("[processes.a]\ncommand = []", "is empty"),

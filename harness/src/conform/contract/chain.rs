@@ -75,6 +75,9 @@ pub fn run(subject: &Subject) -> Result<Findings> {
         }
     }
     let mut found = run.findings();
+    // whitewater has altered a message, so the nodes cannot agree.
+    found.violation = None;
+
     let is_written = script.found.get(Rule::HashOwn, Status::Pass).is_some();
     match leaders.first().filter(|it| is_written && leaders.len() == 1 && senders.contains(**it)) {
         Some(leader) => {

@@ -15,12 +15,15 @@ use crate::conform::{Row, Status};
 const LIBRARY: &str =
     " If the wrapper already does so, this may be a bug in the library: `whitewater run` tests it.";
 
+const RUN_ADVICE: &str = "See the run's report. This is more likely a bug in the system than in \
+                          its wrapper: `whitewater run` tests it.";
+
 /// The observations of one experiment. Only the first is kept for each rule and status.
 #[derive(Debug, Default)]
 pub struct Findings {
     list: Vec<(Rule, Status, String)>,
     pub run_dir: Option<PathBuf>,
-    /// A violated invariant that no rule accounts for.
+    /// The first violated check of the run.
     pub violation: Option<String>,
 }
 
@@ -55,6 +58,24 @@ impl Findings {
     pub fn require(&mut self, rule: Rule, holds: bool, otherwise: impl Into<String>) {
         if holds { self.pass(rule) } else { self.fail(rule, otherwise) }
     }
+}
+
+/// A failed row for the first violation that no failed rule of its experiment accounts for.
+pub fn unexplained(all: &[(Option<Mode>, Findings)]) -> Option<Row> {
+    let mut unexplained = all
+        .iter()
+        .filter(|(_, found)| found.list.iter().all(|(_, status, _)| *status != Status::Fail));
+
+    unexplained.find_map(|(_, found)| {
+        Some(Row {
+            id: "checks".into(),
+            title: "no run violates a check".into(),
+            status: Status::Fail,
+            detail: found.violation.clone()?,
+            fix: Some(RUN_ADVICE.into()),
+            run_dir: found.run_dir.clone(),
+        })
+    })
 }
 
 /// Merges the findings into one row per rule. `lacks` explains why a rule does not apply to the
@@ -110,5 +131,16 @@ mod tests {
         let rows = rows(&[(Some(Mode::Tcp), tcp), (Some(Mode::Stdio), stdio)], |_| None);
         assert_eq!((rows[0].status, rows[0].detail.as_str()), (Status::Fail, "stdio: why"));
         assert!(rows[1..].iter().all(|row| row.status == Status::NotReached));
+    }
+
+    #[test]
+    fn a_violation_fails_a_row_even_if_every_rule_holds() {
+        let violation = Some("linearizable: stale read".to_owned());
+        let mut all = [(None, Findings { violation, ..Findings::default() })];
+        all[0].1.pass(Rule::Starts);
+        assert_eq!(unexplained(&all).map(|row| row.status), Some(Status::Fail));
+
+        all[0].1.fail(Rule::ReadWrite, "the same read");
+        assert!(unexplained(&all).is_none());
     }
 }

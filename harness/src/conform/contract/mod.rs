@@ -113,14 +113,13 @@ pub fn check(request: &Request, only: Option<&str>) -> Result<Vec<Row>> {
 
     let mut rows = findings::rows(&found, |rule| subjects.iter().map(|it| it.lacks(rule)).min()?);
     rows.retain(|row| only.is_none_or(|id| row.id == id));
+    if !has_failed.load(Relaxed) {
+        rows.extend(findings::unexplained(&found));
+    }
 
-    for (_, found) in &found {
+    for (_, found) in found.iter().filter(|(_, found)| found.violation.is_none()) {
         let Some(dir) = &found.run_dir else { continue };
-        if let Some(violation) = &found.violation {
-            request
-                .frontend
-                .note(&format!("outside the contract, {} violates {violation}", dir.display()));
-        } else if rows.iter().all(|row| row.run_dir.as_ref() != Some(dir)) {
+        if rows.iter().all(|row| row.run_dir.as_ref() != Some(dir)) {
             let _ = std::fs::remove_dir_all(dir);
         }
     }

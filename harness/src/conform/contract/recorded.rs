@@ -54,8 +54,12 @@ impl Run {
             .map(|it| it.reason.as_str())
     }
 
+    /// The findings of an experiment, before it has checked any rule.
     pub fn findings(&self) -> Findings {
+        let violated = self.checks.iter().find(|it| it.verdict == CheckVerdict::Violation);
+
         let mut found = Findings::default();
+        found.violation = violated.map(|it| format!("{}: {}", it.name, it.reason));
         found.run_dir = Some(self.dir.path().to_owned());
         found
     }

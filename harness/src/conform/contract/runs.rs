@@ -9,7 +9,7 @@ use anyhow::Result;
 use judge::ELECTIONS_MIN;
 use results::scenario::Mode;
 use results::script::ScriptedFault;
-use results::{Check, CheckVerdict, Settings, Span};
+use results::{Settings, Span};
 use search::launcher::Unwatched;
 use search::run::{Backend, Hooks};
 use serde_json::{Value as Json, json};
@@ -59,7 +59,11 @@ fn repeated(subject: &Subject, mut scenario: Settings, hooks: Hooks) -> Result<(
     let limit = conclusive.min(Duration::from_secs(45));
     let limit = if subject.mode == Mode::Lockstep { limit } else { patience(limit) };
     let declared = subject.system.defaults.as_ref().and_then(|it| it.recovery_limit);
-    scenario.recovery_limit = declared.unwrap_or(Span(limit));
+    // After arbitrary faults, only the ordinary limit is long enough to judge liveness.
+    if !is_random {
+        scenario.recovery_limit = declared.unwrap_or(Span(limit));
+    }
+
     let prepared = subject.prepared.for_scenario(scenario)?.with_hooks(hooks);
     let times = if is_random || subject.backend().is_traced() { 2 } else { 1 };
     let (out, interrupts) = (request.out.join(FOLDER), || request.interrupts.receiver(seed));
@@ -93,13 +97,7 @@ pub fn random(subject: &Subject) -> Result<Findings> {
         return Ok(Findings::default());
     }
     let scenario = update!(Settings { faults: vec!["all".into()], ..subject.base.clone() });
-    let (run, mut found) = repeated(subject, scenario, Hooks::default())?;
-    // The recovery limit is too short to judge liveness after arbitrary faults.
-    let is_violated = |it: &&Check| it.verdict == CheckVerdict::Violation && it.name != "liveness";
-    if let Some(check) = run.checks.iter().find(is_violated) {
-        found.violation = Some(format!("{}: {}", check.name, check.reason));
-    }
-    Ok(found)
+    repeated(subject, scenario, Hooks::default()).map(|(_, found)| found)
 }
 
 /// Scripted faults that provoke wrong error codes and lost state.

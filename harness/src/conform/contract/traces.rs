@@ -107,7 +107,8 @@ pub fn check(subject: &Subject, run: &Run, found: &mut Findings) {
             {
                 found.fail(rule, reason)
             }
-            Violation if !is_calm => found.violation = Some(reason),
+            // It gets a row of its own, from `Findings::violation`.
+            Violation if !is_calm => {}
             // `run` would be undecided for the same reason.
             Unknown if is_decidable && !found.has_failed(Rule::TraceFields) => {
                 found.fail(Rule::Consistent, reason)

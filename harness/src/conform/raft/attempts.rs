@@ -1,7 +1,8 @@
 //! Decides one case of the Raft suite from several runs.
 //!
 //! A script may miss its situation, so a case passes only if a valid run has reached it. It fails
-//! with the first violation, or if a lack of progress recurs.
+//! with the first violation, or if a lack of progress recurs. No later run outweighs an undecided
+//! one, and only repetitions that all make progress excuse a stall.
 
 use cluster::system::options::Values;
 use results::{CheckVerdict, Overall, RunDir};
@@ -17,14 +18,37 @@ use crate::conform::{Row, Status};
 const REPETITION_STRIDE: u64 = 100;
 
 /// What one run shows. A later kind takes precedence.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Shown {
     Missed,
     Avoided,
-    Undecided,
-    Stalled,
+    /// The situation occurred, but the run tested too little.
+    Vacuous,
     Held,
+    Undecided,
+    /// No progress within the script's patience, which unlucky election timeouts may explain.
+    Stalled,
+    /// A lack of progress that chance cannot explain: the run is also undecided, or never served.
+    Stuck,
     Failed,
+}
+
+impl Shown {
+    fn is_conclusive(self) -> bool {
+        matches!(self, Shown::Held | Shown::Avoided)
+    }
+
+    fn lacks_progress(self) -> bool {
+        matches!(self, Shown::Stalled | Shown::Stuck)
+    }
+
+    /// Whether this is a stall that its repetitions show to be chance: one of them went through
+    /// the situation, and none went wrong.
+    fn is_chance(self, repetitions: &[Shown]) -> bool {
+        self == Shown::Stalled
+            && repetitions.iter().any(|it| it.is_conclusive())
+            && repetitions.iter().all(|it| *it <= Shown::Held)
+    }
 }
 
 struct Attempts<'a> {
@@ -52,14 +76,20 @@ pub fn decide(case: &Case, suite: &Suite, coverage: &mut Coverage) -> anyhow::Re
             break;
         }
         let shown = attempts.confirm(variation, &Values::new(), most - least)?;
-        is_conclusive |= matches!(shown, Some(Shown::Held | Shown::Avoided));
+        is_conclusive |= shown.is_some_and(Shown::is_conclusive);
     }
     for (variation, varied) in (0..).zip(options::sets(case, suite)) {
         attempts.confirm(variation, &varied, most - least)?;
     }
 
-    let interrupted = || row(case, Status::NotReached, "interrupted".to_owned(), None);
-    Ok(attempts.best.map_or_else(interrupted, |(_, row)| row))
+    let why_impossible = suite.prepared.declarations().0.impossible_cases.get(case.id);
+    Ok(match (attempts.best, why_impossible) {
+        (Some((Shown::Missed, _)), Some(why)) => {
+            row(case, Status::NotOffered, format!("declared impossible: {why}"), None)
+        }
+        (Some((_, row)), _) => row,
+        (None, _) => row(case, Status::NotReached, "interrupted".to_owned(), None),
+    })
 }
 
 impl Attempts<'_> {
@@ -78,30 +108,26 @@ impl Attempts<'_> {
         let offset = self.runs;
         self.runs += 1;
         let (first, result) = self.run(variation, varied, offset)?;
-
-        // Other options must not hide what the system does with its defaults.
-        let is_reported = !varied.is_empty() && self.has(Shown::Avoided);
-        if first == Shown::Failed || !is_reported {
-            self.keep(first, result);
-        }
-
-        // In real time, a busy machine explains any number of stalls.
-        if first != Shown::Stalled || !self.suite.prepared.backend().is_deterministic() {
-            return Ok(Some(first));
-        }
-        for nth in 1..=repetitions {
+        let mut repeated = Vec::new();
+        for nth in (1..=repetitions).take_while(|_| first.lacks_progress()) {
             let (shown, result) = self.run(variation, varied, offset + nth * REPETITION_STRIDE)?;
-            if matches!(shown, Shown::Stalled | Shown::Failed) {
-                let Row { detail, run_dir, .. } = result;
-                let detail =
-                    if shown == Shown::Stalled { format!("reached: {detail}") } else { detail };
-                self.keep(
-                    Shown::Failed,
-                    Row { run_dir, ..row(self.case, Status::Fail, detail, None) },
-                );
+            repeated.push(shown);
+
+            // In real time, a busy machine may explain any number of stalls.
+            if shown.lacks_progress() && self.suite.prepared.backend().is_deterministic() {
+                let detail = format!("reached: {}", result.detail);
+                let failure = row(self.case, Status::Fail, detail, None);
+                self.keep(Shown::Failed, Row { run_dir: result.run_dir, ..failure }, varied);
+            } else {
+                self.keep(shown, result, varied);
+            }
+            if shown >= Shown::Stalled || self.suite.is_interrupted() {
                 break;
             }
-            self.keep(shown, result);
+        }
+
+        if !first.is_chance(&repeated) {
+            self.keep(first, result, varied);
         }
         Ok(Some(first))
     }
@@ -110,7 +136,12 @@ impl Attempts<'_> {
         self.best.as_ref().is_some_and(|(shown, _)| *shown == kind)
     }
 
-    fn keep(&mut self, shown: Shown, row: Row) {
+    fn keep(&mut self, shown: Shown, row: Row, varied: &Values) {
+        // A pass with other options must not hide what the system does with its defaults.
+        if shown <= Shown::Held && !varied.is_empty() && self.has(Shown::Avoided) {
+            return;
+        }
+
         // The last miss has the number of runs.
         let takes_precedence = |best: Shown| shown > best || shown == best && best == Shown::Missed;
         if self.best.as_ref().is_none_or(|(best, _)| takes_precedence(*best)) {
@@ -127,20 +158,16 @@ impl Attempts<'_> {
         let scenario = self.suite.scenario(self.case, variation, varied)?;
         let (values, changed) = (scenario.options.clone(), options::describe(varied, &scenario));
 
-        let attempt = match varied.is_empty() {
-            true => self.suite.run(scenario, offset)?,
-            false => match self.suite.try_run(scenario, offset) {
-                Ok(attempt) => attempt,
-                // The same nodes have served with the default options.
-                Err(error) => {
-                    let NeverServed { why, dir } = error.downcast()?;
-                    let detail = format!("the nodes never served{changed}: {why}");
-                    return Ok((
-                        Shown::Stalled,
-                        row(self.case, Status::NotReached, detail, Some(&dir)),
-                    ));
-                }
-            },
+        let attempt = match self.suite.try_run(scenario, offset) {
+            Ok(attempt) => attempt,
+            Err(error) => {
+                let NeverServed { why, dir } = error.downcast()?;
+                let detail = format!("the nodes never served{changed}: {why}");
+                // Only other options are to blame for certain: the case's own settings, such as
+                // its number of nodes, may be too much for the host.
+                let shown = if varied.is_empty() { Shown::Undecided } else { Shown::Stuck };
+                return Ok((shown, row(self.case, Status::NotReached, detail, Some(&dir))));
+            }
         };
 
         let (shown, status, detail) = self.judge(&attempt);
@@ -154,9 +181,14 @@ impl Attempts<'_> {
     fn judge(&self, attempt: &Attempt) -> (Shown, Status, String) {
         let Attempt { record, verdict, .. } = attempt;
 
-        // With a fixed number of replicas, a minority of the nodes may be a majority of those.
+        // With a fixed number of replicas, a minority of the nodes may be a majority of those. Its
+        // loss explains an outage, and no other violation.
         let is_large = record.nodes.len() as u32 > self.suite.base().nodes;
-        if let Some(node) = record.node_without_replica().filter(|_| is_large) {
+        let mut violated = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
+        if let Some(node) = record.node_without_replica()
+            && is_large
+            && violated.all(|it| it.name == judge::AVAILABILITY)
+        {
             return (Shown::Avoided, Status::NotOffered, format!("needs a replica on {node}"));
         }
 
@@ -170,30 +202,33 @@ impl Attempts<'_> {
             return (Shown::Failed, Status::Fail, format!("{context}; {violation}"));
         }
 
+        let unknown = attempt.finding(CheckVerdict::Unknown).unwrap_or_default();
         let (evidence, outcome) = match situation {
             Ok(situation) => (situation.evidence, situation.outcome),
+            Err(_) if attempt.is_doubtful() => {
+                return (Shown::Undecided, Status::NotReached, format!("no verdict; {unknown}"));
+            }
             Err(why) => {
-                return (
-                    Shown::Missed,
-                    Status::NotReached,
-                    format!("in {} runs, {why}", self.runs),
-                );
+                let detail = format!("in {} runs, {why}", self.runs);
+                return (Shown::Missed, Status::NotReached, detail);
             }
         };
+
+        let undecided = format!("no verdict, although {evidence}; {unknown}");
         match outcome {
             Outcome::Violated => (Shown::Failed, Status::Fail, format!("reached: {evidence}")),
+            Outcome::Stalled if attempt.is_doubtful() => {
+                (Shown::Stuck, Status::NotReached, format!("{evidence}; {unknown}"))
+            }
             Outcome::Stalled => (Shown::Stalled, Status::NotReached, evidence),
+            _ if attempt.is_doubtful() => (Shown::Undecided, Status::NotReached, undecided),
             Outcome::Avoided => (Shown::Avoided, Status::NotOffered, evidence),
             Outcome::Held if verdict.verdict == Overall::Valid => (
                 Shown::Held,
                 Status::Pass,
                 format!("it occurred, and every check held: {evidence}"),
             ),
-            Outcome::Held => {
-                let why = attempt.finding(CheckVerdict::Unknown).unwrap_or_default();
-                let detail = format!("no verdict, although {evidence}; {why}");
-                (Shown::Undecided, Status::NotReached, detail)
-            }
+            Outcome::Held => (Shown::Vacuous, Status::NotReached, undecided),
         }
     }
 }
@@ -207,5 +242,25 @@ pub fn row(case: &Case, status: Status, detail: String, dir: Option<&RunDir>) ->
         fix: (status == Status::Fail)
             .then(|| format!("See the run's report. The rule under test: {}", case.rule)),
         run_dir: dir.map(|dir| dir.path().to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Shown::*;
+
+    #[test]
+    fn no_pass_outweighs_a_run_that_went_wrong() {
+        assert!([Undecided, Stalled, Stuck, Failed].iter().all(|it| *it > Held));
+    }
+
+    #[test]
+    fn a_stall_is_chance_only_if_its_repetitions_make_progress() {
+        assert!(Stalled.is_chance(&[Missed, Held]));
+
+        for repetitions in [&[][..], &[Missed, Vacuous], &[Held, Stalled], &[Held, Undecided]] {
+            assert!(!Stalled.is_chance(repetitions), "{repetitions:?}");
+        }
+        assert!(!Stuck.is_chance(&[Held, Held]));
     }
 }

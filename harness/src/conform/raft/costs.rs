@@ -15,10 +15,11 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::suite::{Attempt, Suite};
-use crate::conform::Row;
+use crate::conform::{Row, Status};
 
 /// The id with which `--case` selects the measurement.
 pub const ID: &str = "costs";
+pub const TITLE: &str = "the costs are measured";
 
 /// The writes that are timed under each delay, and those that a follower misses.
 const TIMED_WRITES: usize = 8;
@@ -59,7 +60,8 @@ pub struct Cost {
 /// system has a violation.
 pub fn compare(suite: &Suite, rows: &mut Vec<Row>) -> anyhow::Result<Vec<Cost>> {
     let own = runs(suite)?;
-    rows.extend(own.iter().find_map(|it| it.failure(ID, "the costs are measured")));
+    let failures = own.iter().filter_map(|it| it.failure(ID, TITLE));
+    rows.extend(failures.min_by_key(|row| row.status != Status::Fail));
 
     let timing = suite.terms.timing;
     let reference = update!(PartialSettings {

@@ -56,8 +56,15 @@ pub fn check(request: &Request, ids: &[String]) -> anyhow::Result<Results> {
     if is_selected(costs::ID) && can_steer && !suite.is_interrupted() {
         match costs::compare(&suite, &mut rows) {
             Ok(measured) => costs = measured,
-            // Advice must not discard the rows.
-            Err(error) => request.frontend.note(&format!("the costs were not measured: {error}")),
+            // The error must not discard the other rows.
+            Err(error) => rows.push(Row {
+                id: costs::ID.to_owned(),
+                title: costs::TITLE.to_owned(),
+                status: Status::NotReached,
+                detail: error.to_string(),
+                fix: None,
+                run_dir: None,
+            }),
         }
     }
     Ok(Results { rows, options, costs })

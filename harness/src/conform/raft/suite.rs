@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::bail;
+use anyhow::{anyhow, bail};
 use cluster::system::options::{Draws, Values};
 use protocol::NodeId;
 use results::scenario::Mode;
@@ -150,15 +150,17 @@ impl<'a> Suite<'a> {
     /// Runs a scenario with the user's seed plus `offset`.
     ///
     /// # Errors
-    /// [`NeverServed`], a [`UsageError`], or the harness has failed.
+    /// [`NeverServed`], a [`UsageError`] if the system does not admit the scenario, or the harness
+    /// has failed.
     pub fn try_run(&self, scenario: Settings, offset: u64) -> anyhow::Result<Attempt> {
         let Request { runtime, out, interrupts, .. } = self.request;
         let seed = scenario.seed.unwrap_or_default().wrapping_add(offset);
         let nodes = self.nodes(scenario.nodes);
         let prepared =
             self.prepared.for_scenario(update!(Settings { seed: Some(seed), ..scenario }))?;
-        let finished =
-            runtime.block_on(prepared.run(seed, out, interrupts.receiver(seed), &mut Unwatched))?;
+        let finished = runtime
+            .block_on(prepared.run(seed, out, interrupts.receiver(seed), &mut Unwatched))
+            .map_err(|UsageError(why)| anyhow!(why))?;
 
         let (dir, verdict) = match finished.result {
             RunResult::Judged(verdict) => (finished.run_dir, *verdict),
@@ -186,6 +188,12 @@ impl<'a> Suite<'a> {
 }
 
 impl Attempt {
+    /// Whether a check is undecided for another reason than that the run tested too little.
+    pub fn is_doubtful(&self) -> bool {
+        let mut checks = self.verdict.checks.iter();
+        checks.any(|it| it.verdict == CheckVerdict::Unknown && it.name != "vacuity")
+    }
+
     /// The checks with this result, and the reason of the first such check.
     pub fn finding(&self, result: CheckVerdict) -> Option<String> {
         let checks = || self.verdict.checks.iter().filter(|check| check.verdict == result);
@@ -199,13 +207,21 @@ impl Attempt {
         ))
     }
 
-    /// The row of a run that belongs to no case, if it has a violation.
+    /// The row of a run that belongs to no case, if it has a violation or is doubtful.
     pub fn failure(&self, id: &str, title: &str) -> Option<Row> {
+        let (status, detail) = match self.finding(CheckVerdict::Violation) {
+            Some(violation) => (Status::Fail, violation),
+            None if self.is_doubtful() => {
+                (Status::NotReached, self.finding(CheckVerdict::Unknown)?)
+            }
+            None => return None,
+        };
+
         Some(Row {
             id: id.to_owned(),
             title: title.to_owned(),
-            status: Status::Fail,
-            detail: self.finding(CheckVerdict::Violation)?,
+            status,
+            detail,
             fix: None,
             run_dir: Some(self.dir.path().to_owned()),
         })
