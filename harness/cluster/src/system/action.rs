@@ -63,6 +63,9 @@ pub struct Action {
     pub stops_clients: bool,
     /// The node is stopped when the action is done, and gets this `[restart.NAME]` after `undo`.
     pub restart: Option<String>,
+    /// The codes with which the action may make its node exit. Default: `[0]` with `undo`, and
+    /// otherwise none.
+    exit_codes: Option<Vec<u8>>,
     /// The timeout of each command, and of the wait for a test. Default: 15s.
     timeout: Option<Span>,
 }
@@ -132,6 +135,15 @@ impl Action {
     /// The time limit of a command, and of the wait for `done` or `undone`.
     pub fn timeout(&self) -> Duration {
         self.timeout.map_or(TIMEOUT, |it| it.0)
+    }
+
+    /// Whether the action may make its node exit with this code. One with `undo` changes the
+    /// cluster, so its node may shut down in an orderly way.
+    pub fn allows_exit(&self, code: i32) -> bool {
+        match &self.exit_codes {
+            Some(codes) => codes.iter().any(|it| i32::from(*it) == code),
+            None => code == 0 && self.undo.is_some(),
+        }
     }
 
     fn mistake(&self, system: &System) -> Option<String> {

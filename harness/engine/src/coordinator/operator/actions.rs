@@ -29,7 +29,7 @@ const TRIES: usize = 3;
 /// The pause after a failed step grows by this much, up to the limit.
 const PAUSE: Duration = Duration::from_millis(250);
 const PAUSE_MAX: Duration = Duration::from_secs(3);
-/// An action explains an orderly exit of its node for this long.
+/// An action explains an allowed exit of its node for this long after its last step.
 const EXIT_DELAY: Duration = Duration::from_secs(10);
 
 /// The result of a step.
@@ -80,6 +80,11 @@ impl Task {
         self.since.or(self.sent_at).is_some()
     }
 
+    /// Whether `run` may have reached the cluster. The test ahead of it changes nothing.
+    fn may_have_acted(&self) -> bool {
+        self.since.is_some() || self.sent_at.is_some() && self.step == Some(Run)
+    }
+
     fn not_undone(&self) -> String {
         format!("action `{}` was not undone ({})", self.name, self.problem)
     }
@@ -102,8 +107,8 @@ pub struct Actions {
     /// The faults whose action was given up, each with the reason, until they are healed.
     pub given_up: BTreeMap<FaultId, String>,
     starts: BTreeMap<NodeId, Start>,
-    /// When a step last ended at each node.
-    touched: BTreeMap<NodeId, Nanos>,
+    /// When a step last ended, by node and action.
+    touched: BTreeMap<(NodeId, &'static str), Nanos>,
     /// The nodes that run, and whether no operation is pending, as of the last `advance`.
     running: Vec<NodeId>,
     are_clients_idle: bool,
@@ -245,7 +250,7 @@ impl Actions {
         let seeks_server = !self.plans[task.name].action.steps()[&step].unavailable.is_empty();
         if !matches!(result, StepResult::Refused(_)) {
             task.since = task.since.or(sent_at);
-            self.touched.insert(task.node.clone(), now);
+            self.touched.insert((task.node.clone(), task.name), now);
         } else if seeks_server || !task.has_begun() {
             task.peer = None;
         }
@@ -363,10 +368,12 @@ impl Actions {
 
     /// Whether an action explains an exit without a crash report. The node is then started again.
     pub fn expects_exit(&mut self, now: Nanos, node: &NodeId, code: i32) -> bool {
-        let mut tasks = self.tasks.values().filter(|it| it.node == *node && it.has_begun());
-        let is_recent = self.touched.get(node).is_some_and(|at| now - at < nanos(EXIT_DELAY));
-        let is_expected =
-            code == 0 && is_recent || tasks.any(|it| code == 0 || self.has_undo(it.name));
+        let open = self.tasks.values().filter(|it| it.node == *node && it.may_have_acted());
+        let recent = self.touched.iter().filter_map(|((target, name), at)| {
+            (target == node && now - at < nanos(EXIT_DELAY)).then_some(*name)
+        });
+        let mut names = open.map(|it| it.name).chain(recent);
+        let is_expected = names.any(|name| self.plans[name].action.allows_exit(code));
 
         if is_expected {
             let start = Start { at: now.saturating_add(nanos(PAUSE_MAX)), restart: None };
@@ -497,6 +504,38 @@ mod tests {
             ("keeps_state = true\nstops_clients = true", "-+", "run", true),
         ] {
             assert_eq!(perform(keys, results), (steps.to_owned(), is_broken), "{results}");
+        }
+    }
+
+    #[test]
+    fn an_action_explains_only_the_exits_that_its_table_allows() {
+        let removal = "done.run = ['x']\nundo.run = ['x']";
+        let late = nanos(EXIT_DELAY);
+        // The steps that succeed, after which the next one is sent.
+        for (keys, steps, node, now, code, is_expected) in [
+            ("keeps_state = true", 1, "n1", 0, 0, false),
+            ("exit_codes = [0]", 1, "n1", 0, 0, true),
+            ("exit_codes = [0]", 1, "n1", late, 0, false),
+            ("exit_codes = [0]", 1, "n2", 0, 0, false),
+            (removal, 0, "n1", 0, 0, false),
+            (removal, 1, "n1", 0, 0, true),
+            (removal, 3, "n1", late, 0, true),
+            (removal, 3, "n1", 0, 1, false),
+            ("undo.run = ['x']\nexit_codes = [1]", 1, "n1", late, 1, true),
+        ] {
+            let ids = ["n1", "n2"].map(NodeId::new).to_vec();
+            let action = toml::from_str(&format!("run = ['x']\n{keys}")).unwrap();
+            let plan = ActionPlan { action, nodes: ids.clone(), peers: ids };
+            let mut actions = Actions::new([("a".into(), plan)].into());
+            actions.begin(FaultId(1), "a", "n1".into());
+
+            actions.send(0);
+            for _ in 0..steps {
+                actions.ended(0, FaultId(1), StepResult::Ok);
+                actions.send(0);
+            }
+            let found = actions.expects_exit(now, &node.into(), code);
+            assert_eq!(found, is_expected, "{keys}: {steps} steps, {node}, {now}, code {code}");
         }
     }
 }
