@@ -94,6 +94,15 @@ fn pick_byte<'a>(files: &'a [Used], draw: &mut Draw) -> Option<(&'a Used, u64)> 
     None
 }
 
+/// The digest of all files below `dir`.
+pub(super) fn digest_all(dir: &Path) -> io::Result<u64> {
+    let mut hasher = DefaultHasher::new();
+    for name in files::list(dir)? {
+        (digest(&dir.join(&name))?, name).hash(&mut hasher);
+    }
+    Ok(hasher.finish())
+}
+
 fn digest(path: &Path) -> io::Result<u64> {
     let mut hasher = DefaultHasher::new();
     files::chunks(path, |size, offset, data| (size, offset, data).hash(&mut hasher))?;

@@ -6,18 +6,29 @@
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use protocol::NodeId;
 use results::assertions::{library_file, sdk_files};
 use results::suppressed_output::SuppressedOutput;
 
+use super::damage;
 use super::state::{Excuses, Sim};
 
 impl Excuses {
     /// Whether the node's log may mention an injected error.
     pub fn concern(&self, node: &NodeId) -> bool {
         self.granted.iter().any(|it| it.node == *node)
+    }
+
+    /// Excuses no further incarnation if all files in `dir` are as before the corruption. A node
+    /// that has changed any of them may have copied the damage.
+    pub fn end_if_intact(&mut self, node: &NodeId, dir: &Path) {
+        if let Some(&Some(intact)) = self.corrupt.get(node)
+            && damage::digest_all(dir).is_ok_and(|found| found == intact)
+        {
+            self.corrupt.remove(node);
+        }
     }
 }
 
@@ -35,7 +46,7 @@ impl<T> Sim<T> {
             last.log_to = Some(log);
             self.save_excuses();
         }
-        if self.excuses.corrupt.contains(node) {
+        if self.excuses.corrupt.contains_key(node) {
             self.excuse(node, incarnation);
         }
     }
@@ -60,4 +71,32 @@ fn count_records(path: PathBuf) -> usize {
     let Ok(file) = File::open(path) else { return 0 };
     let lines = BufReader::new(file).split(b'\n').map_while(Result::ok);
     lines.filter(|line| !line.trim_ascii().is_empty()).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster::nemesis::{Damage, DamageKind};
+
+    use super::*;
+
+    #[test]
+    fn a_corruption_excuses_nothing_once_it_is_undone() {
+        for has_copied in [false, true] {
+            let (dir, node) = (tempfile::tempdir().unwrap(), NodeId::new("n1"));
+            let dir = dir.path();
+            std::fs::write(dir.join("log"), "entries").unwrap();
+            let mut excuses = Excuses::default();
+            excuses.corrupt.insert(node.clone(), damage::digest_all(dir).ok());
+
+            let flip = Damage { kind: DamageKind::Flip, place: 0 };
+            let (undo, _) = damage::apply(dir, flip).unwrap().unwrap();
+            if has_copied {
+                std::fs::copy(dir.join("log"), dir.join("snapshot")).unwrap();
+            }
+            damage::repair(&undo).unwrap();
+
+            excuses.end_if_intact(&node, dir);
+            assert_eq!(excuses.corrupt.contains_key(&node), has_copied);
+        }
+    }
 }

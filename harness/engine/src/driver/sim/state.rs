@@ -4,7 +4,7 @@
 //! lockstep and the ptrace driver each add their nodes and their network. This file also defines
 //! the configuration that such a run takes, and the result that it returns.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -159,8 +159,9 @@ pub(super) struct Excuses {
     /// The output since each node's latest start or disk fault.
     pub marks: BTreeMap<NodeId, SuppressedOutput>,
     pub granted: Vec<SuppressedOutput>,
-    /// All further incarnations of these nodes are excused.
-    pub corrupt: BTreeSet<NodeId>,
+    /// The nodes whose further incarnations are excused, each with the digest of its files before
+    /// the first corruption.
+    pub corrupt: BTreeMap<NodeId, Option<u64>>,
 }
 
 impl<T> Sim<T> {
@@ -281,7 +282,11 @@ impl<T> Sim<T> {
 
     /// Corrupts a file of a crashed node.
     pub fn damage(&mut self, node: NodeId, fault: FaultId, damage: Damage) -> Event {
-        let done = damage::apply(&self.scratch.path().join(node.as_str()), damage);
+        let dir = self.scratch.path().join(node.as_str());
+        let corrupts = damage.kind != DamageKind::EarlyFlip;
+        let intact = corrupts.then(|| damage::digest_all(&dir).ok()).flatten();
+
+        let done = damage::apply(&dir, damage);
         let done = done.unwrap_or_else(|error| {
             self.records.fail(format!("cannot damage the files of {node}: {error}"));
             None
@@ -290,8 +295,8 @@ impl<T> Sim<T> {
             self.damages.entry(node.clone()).or_default().push(undo);
             record
         });
-        if what.is_some() && damage.kind != DamageKind::EarlyFlip {
-            self.excuses.corrupt.insert(node.clone());
+        if what.is_some() && corrupts {
+            self.excuses.corrupt.entry(node.clone()).or_insert(intact);
             if let Some(observer) = self.observer() {
                 observer.damaged(&node);
             }
@@ -314,6 +319,7 @@ impl<T> Sim<T> {
                 self.records.fail(format!("cannot repair the files of {node}: {error}"));
             }
         }
+        self.excuses.end_if_intact(node, &self.scratch.path().join(node.as_str()));
     }
 
     /// Appends a message that is sent now to the message log. An empty `kind` is unknown.
