@@ -41,8 +41,10 @@ pub struct StateResults {
     /// The same for each node that did not show the last fence.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub unread: BTreeMap<NodeId, FinalState>,
-    /// By template of a command or a read: why it never succeeded, or `None` if it did.
+    /// By template of a command: why it never succeeded, or `None` if it did.
     pub templates: BTreeMap<String, Option<String>>,
+    /// The same by template of `state`.
+    pub reads: BTreeMap<String, Option<String>>,
     /// The names of the templates in the last burst, in the order of their last use.
     pub last_burst: Vec<String>,
 }

@@ -239,6 +239,17 @@ mod tests {
     }
 
     #[test]
+    fn a_lost_quorum_excuses_no_difference_at_the_same_version() {
+        let verdict = |difference: Json, has_quorum| {
+            check(&json!({ "differing": [difference] }), true, has_quorum).store().verdict
+        };
+
+        assert_eq!(verdict(json!({ "key": "k" }), false), CheckVerdict::Skipped);
+        assert_eq!(verdict(json!({ "key": "k" }), true), CheckVerdict::Violation);
+        assert_eq!(verdict(json!({ "key": "k", "version": 7 }), false), CheckVerdict::Violation);
+    }
+
+    #[test]
     fn paths_refine_a_signature_and_the_part_alone_matches_them_all() {
         let state =
             |it| json!({ "about": "same ".repeat(30), "groups": [{ "read": it, "lag": it }] });

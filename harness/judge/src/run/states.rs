@@ -53,6 +53,7 @@ fn undiverged(results: &StateResults) -> Check {
     }
 
     let StateResults { across_nodes, across_recoveries, .. } = *results;
+    let failed_read = results.reads.iter().find_map(|(read, error)| Some((read, error.as_ref()?)));
     match &results.end {
         _ if !results.unconfirmed.is_empty() => {
             unknown(format!("the nodes differed in {}, and could not be read again", listed(&results.unconfirmed)))
@@ -68,7 +69,16 @@ fn undiverged(results: &StateResults) -> Check {
             .with_advice("`state` must read what `commands` write. The history has the reply to each command."),
         _ if across_nodes + across_recoveries == 0 => unknown("the comparison proves nothing: no state had a counterpart".into())
             .with_advice("It needs two nodes that take requests, or a restart of a `durable` system."),
+        // The next barrier write has replaced it, so a loss cannot be told from a late replay.
+        _ if results.lost_fences > 0 => unknown("no node showed an acknowledged barrier write after a restart or an action".into())
+            .with_advice("The server lost its last write, or shows its log only after the next one. The workload `write-verify` tells which."),
         Some(FinalState::Compared) => {
+            if let Some((read, error)) = failed_read {
+                let (read, error) = (truncate(read, READ_CHARS), truncate(error, 2 * READ_CHARS));
+                return unknown(format!("the read `{read}` of `state` never succeeded ({error})"))
+                    .with_advice("Correct the read, or add a command that creates what it reads.");
+            }
+
             let reason = format!(
                 "the nodes agreed at {}, and the state was the same after a restart or an action {}",
                 plural(across_nodes, "fence"),
@@ -152,7 +162,11 @@ fn listed(paths: &BTreeSet<String>) -> String {
 
 /// Each template and action that was tried, with the reason if it never succeeded.
 pub fn attempts(manifest: &Manifest) -> BTreeMap<String, Option<String>> {
-    let templates = manifest.internal.states.iter().flat_map(|it| it.templates.clone());
+    let templates = manifest
+        .internal
+        .states
+        .iter()
+        .flat_map(|it| it.templates.clone().into_iter().chain(it.reads.clone()));
     let actions = manifest.internal.actions.iter().flat_map(|it| it.tried.clone());
     templates.chain(actions.map(|(name, error)| (format!("action-{name}"), error))).collect()
 }
@@ -182,8 +196,30 @@ pub fn not_covered(manifest: &Manifest) -> Vec<String> {
             "a change of all nodes alike, because no restart or action met a settled state".into(),
         );
     }
-    if results.lost_fences > 0 {
-        all.push("the durability of a barrier write that no node showed after a recovery".into());
-    }
     all
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn agreement_excuses_neither_a_lost_barrier_write_nor_a_read_that_always_fails() {
+        let agreed = StateResults {
+            across_nodes: 1,
+            accepted: 1,
+            has_changed: true,
+            end: Some(FinalState::Compared),
+            reads: [("GET /a".to_owned(), None)].into(),
+            ..StateResults::default()
+        };
+        assert_eq!(undiverged(&agreed).verdict, CheckVerdict::Valid);
+
+        let lost = StateResults { lost_fences: 1, ..agreed.clone() };
+        assert_eq!(undiverged(&lost).verdict, CheckVerdict::Unknown);
+
+        let mut unread = agreed;
+        unread.reads.insert("GET /b".to_owned(), Some("404".to_owned()));
+        assert_eq!(undiverged(&unread).verdict, CheckVerdict::Unknown);
+    }
 }

@@ -300,10 +300,12 @@ impl Replicas {
     pub fn result(&self) -> Option<Json> {
         self.queue.is_empty().then(|| {
             let earlier = self.versioned.iter().flat_map(|it| &it.differing);
+            let unserved = self.unserved.first().map(|it| &it.problem);
+            let reuse = self.versioned.as_ref().and_then(|it| it.reuse.as_ref());
             let mut result = json!({
                 "compared": self.compared,
                 "differing": Vec::from_iter(earlier.chain(&self.differing)),
-                "problem": self.unserved.first().map(|it| &it.problem).or(self.unconverged.as_ref()),
+                "problem": unserved.or(self.unconverged.as_ref()).or(reuse),
             });
 
             if let Some(Unserved { key, unavailable_at: Some(at), .. }) = self.unserved.first() {
@@ -393,6 +395,19 @@ mod tests {
     fn a_node_without_a_replica_is_left_out() {
         let result = ask(&[], |node, _, _| Some(json!((node == "n1").then_some(1))));
         assert_eq!(result, json!({ "compared": 0, "differing": [], "problem": null }));
+    }
+
+    #[test]
+    fn only_a_node_that_says_so_has_no_replica() {
+        for fields in [json!({ "value": null }), json!({ "value": null, "replica": true })] {
+            let answer = reader::answer(&AnyReply::new("local-read_ok", fields));
+            assert!(matches!(answer, Ok(Some(it)) if it.value.is_null()));
+        }
+
+        // The declaration covers one key.
+        let value = |node: &str, key: &str| (node == "n1" || key == "b").then(|| node.to_owned());
+        let result = ask(&["a", "b"], |node, key, _| Some(json!(value(node, key))));
+        assert_eq!(result["differing"][0]["key"], "b");
     }
 
     #[test]

@@ -28,8 +28,10 @@ pub struct Ledger {
     /// The nodes that should serve final reads.
     pub nodes: BTreeSet<String>,
     pub repetitions: Repetitions,
-    /// The first unwritten value that may be how the client shows a missing key.
-    pub placeholder: Option<Value>,
+    /// How the client shows a missing key: null, or the first [placeholder](is_placeholder).
+    pub absence: Option<Value>,
+    /// The first other result that is neither a written value nor a positive number.
+    pub unexplained: Option<Value>,
 }
 
 /// The repeated final reads of `write-verify`, which reveal the deadline of a bare history.
@@ -114,9 +116,18 @@ impl Ledger {
 
         if event.kind == EventKind::Ok && !key.written.contains(&event.value) {
             match &event.value {
-                Value::Null => {}
                 Value::Int(1..) => _ = key.unwritten.get_or_insert(operation.with(&event.value)),
-                other => _ = self.placeholder.get_or_insert(other.clone()),
+                other if !is_placeholder(other) => {
+                    _ = self.unexplained.get_or_insert(other.clone())
+                }
+                other => {
+                    // A client shows every missing key alike.
+                    let first = self.absence.get_or_insert(other.clone());
+                    if first != other {
+                        let odd = if *other == Value::Null { first } else { other };
+                        self.unexplained.get_or_insert(odd.clone());
+                    }
+                }
             }
         }
 
@@ -166,6 +177,12 @@ impl Ledger {
         let odd = |value: &Value| {
             format!("reads of {:.40}, which was taken for a missing key", value.to_string())
         };
-        self.nodes.iter().filter_map(unread).chain(self.placeholder.iter().map(odd)).collect()
+        let placeholder = self.absence.iter().filter(|it| **it != Value::Null);
+        self.nodes.iter().filter_map(unread).chain(placeholder.map(odd)).collect()
     }
+}
+
+/// Whether a client may show a missing key as this value.
+fn is_placeholder(value: &Value) -> bool {
+    matches!(value, Value::Null | Value::Int(0 | -1)) || value.as_text() == Some("")
 }

@@ -181,6 +181,15 @@ fn a_value_that_nobody_wrote_counts_even_if_it_disappears() {
     let zero = judged("5 n1 0; 21 n1 1");
     assert_eq!(outcome(&zero[0]), "Valid");
     assert!(zero[1].reason.contains("reads of 0"), "{zero:?}");
+
+    for reads in [
+        "5 n1 -7; 21 n1 1",
+        r#"5 n1 "1zq"; 21 n1 1"#,
+        "4 n1 null; 5 n1 0; 21 n1 1",
+        "4 n1 0; 5 n1 null; 21 n1 1",
+    ] {
+        assert_eq!(outcome(&judged(reads)[0]), "Unknown", "{reads}");
+    }
 }
 
 #[test]

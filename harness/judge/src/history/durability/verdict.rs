@@ -93,6 +93,13 @@ pub fn of(ledger: &Ledger, Deadline { healed_ns, within }: Deadline) -> Checked 
         return Check::new(DURABILITY, CheckVerdict::Unknown, format!("{doubt}, but {why}")).into();
     }
 
+    if let Some(value) = &ledger.unexplained {
+        let reason = format!("a read returned {:.40}, which no client wrote", value.to_string());
+        return Check::new(DURABILITY, CheckVerdict::Unknown, reason)
+            .with_advice("If that stands for a missing key, let the client return null for it.")
+            .into();
+    }
+
     let reason = match has_lists {
         true => format!("reads show all {writes} acknowledged appends"),
         false => format!("final reads agree on all {} written keys", totals.keys),

@@ -37,6 +37,9 @@ pub struct Versioned {
     current: Option<Reading>,
     /// By key: the latest version that was read. `None` if the system reuses versions.
     earlier: Option<BTreeMap<String, Earlier>>,
+    /// The first version that changed its value without a restart, which the system has not
+    /// declared. Either the system or its client program is wrong.
+    pub(super) reuse: Option<String>,
     epoch: Epoch,
     /// The number of versions that at least two replicas reported.
     pub(super) compared: usize,
@@ -75,6 +78,7 @@ impl Versioned {
             keys: VecDeque::new(),
             current: None,
             earlier: Some(BTreeMap::new()),
+            reuse: None,
             epoch: Epoch::default(),
             compared: 0,
             differing: Vec::new(),
@@ -113,8 +117,14 @@ impl Versioned {
                 .filter(|it| it.version == *version && it.value != *value)
             {
                 None => {}
-                // No restart lies in between, so the system reuses its versions.
-                Some(earlier) if earlier.epoch == self.epoch => self.earlier = None,
+                // No restart lies in between, so versions prove nothing across restarts either.
+                Some(earlier) if earlier.epoch == self.epoch => {
+                    self.reuse = Some(format!(
+                        "{key} changed its value at version {version}, but the client program \
+                         lacks the feature `reused-versions`"
+                    ));
+                    self.earlier = None;
+                }
                 Some(Earlier { node, time, value, .. }) => {
                     let label = format!("{node}'s earlier read at {:.3} s", time as f64 / 1e9);
                     values.insert(NodeId::new(label), value);
@@ -259,12 +269,13 @@ mod tests {
 
     #[test]
     fn a_version_keeps_its_value_until_the_state_may_have_been_replaced() {
-        for (version, recoveries, breaks, reuses, differences) in [
-            (1, 1, 0, false, 1),
-            (1, 0, 0, false, 0),
-            (2, 1, 0, false, 0),
-            (1, 1, 1, false, 0),
-            (1, 1, 0, true, 0),
+        for (version, recoveries, breaks, reuses, differences, is_undecided) in [
+            (1, 1, 0, false, 1, false),
+            (1, 0, 0, false, 0, true),
+            (1, 0, 0, true, 0, false),
+            (2, 1, 0, false, 0, false),
+            (1, 1, 1, false, 0, false),
+            (1, 1, 0, true, 0, false),
         ] {
             let mut it = Versioned::new(5, Vec::new(), Duration::ZERO).reusing(reuses);
             for (version, value) in [(1, "a"), (version, "b")] {
@@ -272,7 +283,7 @@ mod tests {
                 it.compare(0, Reading { key: json!("k"), turn: 1, versions }, &mut Vec::new());
                 it.observe(Epoch { recoveries, breaks });
             }
-            assert_eq!(it.differing.len(), differences);
+            assert_eq!((it.differing.len(), it.reuse.is_some()), (differences, is_undecided));
         }
     }
 

@@ -280,7 +280,7 @@ impl States {
             self.results.across_nodes += 1;
         }
         for (read, value) in self.api.reads.iter().zip(&sample.values) {
-            record_attempt(&mut self.results.templates, &read.label, value.as_ref().err().cloned());
+            record_attempt(&mut self.results.reads, &read.label, value.as_ref().err().cloned());
         }
 
         let previous = self.previous.as_ref();
