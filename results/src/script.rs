@@ -30,7 +30,8 @@ pub const SCRIPT_IDS: u32 = 1_000;
 #[non_exhaustive]
 pub struct ScriptedFault {
     /// Its id, which also seeds its random decisions about individual messages. Default: 1000 plus
-    /// its position in the file, which avoids the ids of random faults.
+    /// its position in the file, which avoids the ids of random faults. Scripts that whitewater
+    /// writes set it, and a run may skip only the faults that have one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<u32>,
     /// A kind that `whitewater list faults` names.

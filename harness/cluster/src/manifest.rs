@@ -465,9 +465,12 @@ pub struct CommandResults {
     /// The length of the commands' history file when the earliest killed invocation began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub history_bytes_before_kill: Option<u64>,
-    /// The first failure for each combination of command and exit status.
+    /// The first failure for each combination of command, exit status and verdict.
     pub failures: Vec<CommandFailure>,
-    /// The signs of readiness that the run went on without, and the commands that it left out.
+    /// The `finally_` command that did not run, because a driver was killed with its node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub left_out: Option<String>,
+    /// The signs of readiness that the run went on without.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub notes: BTreeSet<String>,
 }

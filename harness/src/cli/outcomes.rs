@@ -57,6 +57,8 @@ pub struct Outcomes<'a> {
     newest: Option<RunDir>,
     /// Whether all repetitions of each seed were identical.
     all_alike: bool,
+    /// The runs whose verdict counts in `code`.
+    counted: u64,
     code: u8,
 }
 
@@ -91,6 +93,7 @@ impl<'a> Outcomes<'a> {
             first_violation: None,
             newest: None,
             all_alike: true,
+            counted: 0,
             code: exit_code::VALID,
         }
     }
@@ -160,6 +163,8 @@ impl<'a> Outcomes<'a> {
         }
 
         self.code = exit_code::worst(self.code, verdict.exit_code());
+        self.counted += 1;
+
         // The runs of a series share the process, so only their total CPU time is known.
         if let Some(run) = run.as_ref().filter(|_| !self.style.several) {
             set_cpu_time(&mut verdict, self.cpu.elapsed());
@@ -205,8 +210,9 @@ impl<'a> Outcomes<'a> {
         self.style.several && self.style.until_violation && is_violation
     }
 
-    /// Prints the summary once all runs have ended, and returns the exit code.
-    pub fn end(self) -> u8 {
+    /// Prints the summary once all runs have ended, and returns the exit code. A series that ended
+    /// before its `planned` runs, for a signal or a closed pipe, has not passed.
+    pub fn end(self, planned: u64) -> u8 {
         let failing = self.failing.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if let Some(run) = self.latest(failing) {
             self.make_latest(&run);
@@ -218,6 +224,11 @@ impl<'a> Outcomes<'a> {
             let mut page = output::results_page();
             self.conclude(&mut page);
             output::print(page);
+        }
+
+        if self.code == exit_code::VALID && self.counted < planned {
+            output::print_note(&format!("stopped after {} of {planned} runs", self.counted));
+            return exit_code::UNKNOWN;
         }
         self.code
     }

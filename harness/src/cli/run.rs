@@ -197,9 +197,10 @@ fn run_scenario(arguments: &Arguments, file: Option<&Path>) -> anyhow::Result<u8
         interrupts: &interrupts,
     };
 
+    let planned = (seeds.end - seeds.start).saturating_mul(arguments.repeat.into());
     let mut report = Outcomes::new(style, &arguments.out, &prepared, &interrupts, &cpu);
     campaign.run(runtime.handle(), seeds, |seed, outcome| report.take(seed, outcome));
-    Ok(report.end())
+    Ok(report.end(planned))
 }
 
 /// Prints notes on omitted faults and ignored settings.

@@ -96,6 +96,15 @@ fn a_row_of_the_table_says_when_nothing_succeeded() {
 
 #[test]
 #[ignore = "second tier"]
+fn a_series_that_a_closed_pipe_ends_is_undecided() {
+    let scene = Scene::new("closed-pipe");
+    let series = format!("whitewater run {SHORT} --faults none --seed 0..100000 --out out");
+    let line = format!("({series}; echo $? >code) | head -n 1; exit $(cat code)");
+    crate::exec::shell(&scene, &line).finish().expect(UNKNOWN);
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_fix_whose_trigger_never_fires_is_undecided() {
     let scene = Scene::new("idle-trigger");
     std::fs::create_dir(scene.path("fixed")).unwrap();

@@ -105,7 +105,7 @@ fn decoded_messages_are_logged_and_fire_triggers_that_replay() {
     let misspelt =
         scene.file("misspelt.toml", "[[fault]]\nkind = 'kill-one'\nwhen = { message = 'Pnig' }");
     let verdict = run(&scene, &system(&scene, TRACED, &decoder("")), &misspelt);
-    let uncovered = check(&verdict, "not-covered")["reason"].as_str().unwrap();
+    let uncovered = check(&verdict, "vacuity")["reason"].as_str().unwrap();
     assert!(uncovered.contains("fault 1 (kill-one) was not injected"), "{uncovered}");
 }
 

@@ -176,6 +176,11 @@ fn check_and_exec_judge_logs_without_a_run() {
         "whitewater check logs/* --report logs/n2.log.00; grep -q whitewater_state logs/n2.log.00",
     )
     .expect(0);
+
+    if allows_with(&scene, "traced-programs", None) {
+        scene.file("nameless", "whitewater_state {\"term\": 1}\n");
+        shell("whitewater exec --seed 1 -q -- cat nameless").expect(UNKNOWN);
+    }
 }
 
 #[test]

@@ -56,8 +56,6 @@ pub struct Collector {
     pub(super) defect: Option<String>,
     /// Why no line can be judged.
     pub(super) failure: Option<String>,
-    /// Whether any line has the field `node`.
-    pub names_nodes: bool,
     /// Takes the lines of a library instead.
     pub(super) records: Option<Records>,
     /// The library of a line that preceded all wanted lines.
@@ -168,7 +166,6 @@ impl Collector {
 
     fn parse(&mut self, json: &str, message: &Message<'_>) {
         self.count += 1;
-        self.names_nodes = self.names_nodes || json.contains("\"node\"");
         match StateLine::parse(json) {
             Ok(_) if self.failure.is_some() => {}
             Ok(line) => self.state(line, json, message),

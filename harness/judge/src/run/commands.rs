@@ -87,7 +87,8 @@ pub fn exits(results: &CommandResults) -> Checked {
         return Check::new(COMMANDS, CheckVerdict::Unknown, describe(failure))
             .with_advice(
                 "Its output is in `whitewater logs`. Raise `commands.timeout` for a slow command, \
-             or list this outcome in `commands.violations`.",
+             let it exit with an error code if a node is down, or list this outcome in \
+             `commands.violations`.",
             )
             .into();
     }

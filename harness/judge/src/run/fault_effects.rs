@@ -10,6 +10,7 @@ use cluster::nemesis::kinds::stall;
 use cluster::nemesis::schedule::heuristics::Heuristic;
 use results::fault_log::FaultEvidence::Acted;
 use results::fault_log::SkipReason;
+use results::script::ScriptedFault;
 use results::vacuity::count_faults;
 use results::{FaultCount, FaultEvent, FaultOp, Settings};
 
@@ -78,11 +79,30 @@ pub fn refused_faults(requested: &[String], faults: &[FaultEvent]) -> Vec<String
 
 /// A reason for each scripted fault that was skipped.
 pub fn skipped_faults(scenario: &Settings, faults: &[FaultEvent]) -> Vec<String> {
+    skipped_among(scenario, faults, |_| true)
+}
+
+/// The same for the faults that the user wrote, all of which the run must inject.
+pub fn skipped_written_faults(scenario: &Settings, faults: &[FaultEvent]) -> Vec<String> {
+    skipped_among(scenario, faults, |script| script.id.is_none())
+}
+
+/// The same for the faults that whitewater recorded or generated, to which it gives an `id`. They
+/// aim at a moment that another run need not have.
+pub fn skipped_generated_faults(scenario: &Settings, faults: &[FaultEvent]) -> Vec<String> {
+    skipped_among(scenario, faults, |script| script.id.is_some())
+}
+
+fn skipped_among(
+    scenario: &Settings,
+    faults: &[FaultEvent],
+    is_selected: fn(&ScriptedFault) -> bool,
+) -> Vec<String> {
     let skips: BTreeMap<u64, &FaultEvent> =
         faults.iter().filter(|it| it.op == results::FaultOp::Skip).map(|it| (it.id, it)).collect();
     let scripts = under_faults::scripted_ids(scenario).zip(&scenario.fault);
     let skipped = (1..).zip(scripts).filter_map(|(place, (id, script))| {
-        let reason = reason(skips.get(&id)?);
+        let reason = reason(skips.get(&id).filter(|_| is_selected(script))?);
         Some(format!("scripted fault {place} ({}) was not injected: {reason}", script.kind))
     });
     skipped.collect()

@@ -126,6 +126,7 @@ impl Records<'_> {
         }
 
         let mut omissions = self.unwritten();
+        omissions.extend(self.left_out_command());
         omissions.extend(self.missing_faults(check.verdict == CheckVerdict::Valid));
         // If no operation succeeded after the first fault took effect, the counts already say so.
         if ok_invoked_after_first_effect > 0
@@ -188,6 +189,13 @@ impl Records<'_> {
                           armed after the start; `whitewater list sites` finds the names of code locations.";
             omissions.push(Omission { reason: reason.clone(), advice });
         }
+        if omissions.is_empty() {
+            let advice =
+                "Correct the fault, its time or its trigger, or give the trigger a `patience`.";
+            let skipped =
+                fault_effects::skipped_written_faults(&self.manifest.scenario, self.faults);
+            omissions.extend(skipped.into_iter().map(|reason| Omission { reason, advice }));
+        }
         if !omissions.is_empty() || !is_unreported || self.manifest.quirks().no_service_evidence {
             return omissions;
         }
@@ -206,6 +214,14 @@ impl Records<'_> {
             });
         }
         omissions
+    }
+
+    fn left_out_command(&self) -> Option<Omission> {
+        let name = self.manifest.internal.commands.as_ref()?.left_out.as_ref()?;
+        Some(Omission {
+            reason: format!("{name} did not run, because a driver was killed with its node"),
+            advice: "Select faults that kill no such node, or make it an `eventually_` command.",
+        })
     }
 
     /// The reason why the run is vacuous, if the nodes served no test command under faults.
@@ -295,7 +311,7 @@ impl Records<'_> {
 
     fn not_covered(&self, shortfall: &Shortfall) -> Vec<String> {
         let scenario = &self.manifest.scenario;
-        let mut limits = fault_effects::skipped_faults(scenario, self.faults);
+        let mut limits = fault_effects::skipped_generated_faults(scenario, self.faults);
         if self.manifest.internal.has_partial_episodes {
             limits.push(
                 "the parts of targeted tests that did not take place (see episodes.json)".into(),
@@ -442,5 +458,56 @@ mod tests {
                 .map(|it| it.liveness.symptoms.len())
         };
         assert_eq!([19, 20].map(verdicts), [[1; 2], [0; 2]]);
+    }
+
+    /// The log of a kill that took effect.
+    fn kill() -> Vec<FaultEvent> {
+        let evidence = serde_json::json!({ "node": "n1", "exit": "signal 9" });
+        let effect = FaultEvent::new(0, 0, FaultOp::Evidence, "kill-one");
+        vec![
+            FaultEvent::new(0, 0, FaultOp::Inject, "kill-one"),
+            update!(FaultEvent { evidence, ..effect }),
+        ]
+    }
+
+    fn vacuity(manifest: &Manifest, faults: &[FaultEvent], are_nodes_silent: bool) -> Check {
+        let tally = Tally { ok: 100, ok_invoked_after_first_effect: 100, ..Tally::default() };
+        let activity = &Activity::default();
+        Records { manifest, faults, activity, history: None, are_nodes_silent }.vacuity(&tally)
+    }
+
+    #[test]
+    fn one_effective_fault_does_not_excuse_the_skip_of_a_users_fault() {
+        let (id, mut faults) = (results::script::SCRIPT_IDS, kill());
+        faults.push(FaultEvent::new(id.into(), 0, FaultOp::Skip, "pause-one"));
+
+        for (id, expected) in [(None, CheckVerdict::Unknown), (Some(id), CheckVerdict::Valid)] {
+            let mut manifest = cluster::testing::manifest();
+            let script = serde_json::json!({ "kind": "pause-one", "id": id });
+            manifest.scenario.fault = vec![serde_json::from_value(script).unwrap()];
+            assert_eq!(vacuity(&manifest, &faults, false).verdict, expected);
+        }
+    }
+
+    #[test]
+    fn silence_between_nodes_excuses_only_an_idle_fault_on_their_messages() {
+        for (fault, are_nodes_silent, expected) in [
+            ("partition-one", true, CheckVerdict::Valid),
+            ("partition-one", false, CheckVerdict::Unknown),
+            ("pause-one", true, CheckVerdict::Unknown),
+        ] {
+            let mut faults = kill();
+            faults.push(FaultEvent::new(1, 0, FaultOp::Inject, fault));
+            let check = vacuity(&cluster::testing::manifest(), &faults, are_nodes_silent);
+            assert_eq!(check.verdict, expected, "{fault}: {}", check.reason);
+        }
+    }
+
+    #[test]
+    fn a_run_without_its_final_command_is_vacuous() {
+        let mut manifest = cluster::testing::manifest();
+        manifest.internal.commands.get_or_insert_default().left_out = Some("finally_a".into());
+        let check = vacuity(&manifest, &[], false);
+        assert!(check.reason.starts_with("finally_a did not run"), "{}", check.reason);
     }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use cluster::nemesis::schedule::stage::{ASK, STAGE};
 use protocol::NodeId;
 use protocol::launch::Timing;
-use results::script::{Roles, ScriptedFault, ScriptedOp};
+use results::script::{Roles, SCRIPT_IDS, ScriptedFault, ScriptedOp};
 use results::{Settings, Span};
 use serde_json::{Value as Json, json};
 use workloads::random::Stream;
@@ -424,6 +424,12 @@ impl Script {
         self.hold(only(&ALL), 1.0);
         self.delay(Duration::ZERO, self.links(pairs(&ALL)), LATENCY);
         self.faults.sort_by_key(|fault| fault.at.0);
+
+        // An `id` marks a fault as generated, so that a run may skip it.
+        for (default, fault) in (SCRIPT_IDS..).zip(&mut self.faults) {
+            fault.id.get_or_insert(default);
+        }
+
         update!(Settings {
             nodes: ALL.len() as u32,
             clients: self.operations.len().min(CLIENTS) as u32,

@@ -120,21 +120,10 @@ fn run_once(
     });
 
     let mut printed = std::mem::take(&mut *lock());
-    let names_nodes = printed.states.names_nodes;
-    let mut states = std::mem::take(&mut printed.states)
+    let states = std::mem::take(&mut printed.states)
         .judge(false, known, is_cancelled)
         .map(|(verdict, _)| verdict);
-
-    // The state lines of 0.1.1 had no `node`, and did not affect the result.
-    let unjudged =
-        states.take_if(|it| it.verdict == Overall::Unknown && !names_nodes && !is_cancelled());
-    let ran = ran.map(|mut ran| {
-        ran.notes.extend(
-            unjudged.map(|_| "the state lines were not checked: add `node` to them".to_owned()),
-        );
-        Ran { states, ..ran }
-    });
-    (printed, ran)
+    (printed, ran.map(|ran| Ran { states, ..ran }))
 }
 
 /// Runs a seed `times` times, and compares the later runs with the first.

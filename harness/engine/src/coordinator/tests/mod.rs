@@ -12,7 +12,7 @@ mod recovery;
 mod routing;
 mod scripted_links;
 mod simulation;
-mod simulator;
+pub(super) mod simulator;
 
 /// The register workload.
 fn register(settings: &Settings) -> Generators {

@@ -11,10 +11,12 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use cluster::host::crash_log;
 use cluster::host::guardian::ExitStatus;
 use cluster::manifest::{CommandFailure, CommandResults, Quirks, STOPPED};
 use cluster::programs::runner::{Exited, Lost, Request, Survey};
 use cluster::system::test_commands::{ENTRYPOINT, Kind, TestCommand, Violation};
+use nix::libc::{SIGALRM, SIGPIPE, SIGTERM};
 use protocol::NodeId;
 use protocol::any::AnyReply;
 use protocol::message::Reply;
@@ -45,6 +47,13 @@ const CRASH_GRACE: Duration = Duration::from_secs(1);
 /// The request ids of surveys start above this value. A kill request uses the number of an
 /// invocation as its id.
 const SURVEY_IDS: u32 = 1 << 31;
+
+/// A shell exits with this plus the signal's number if its child died of a signal.
+const SHELL_SIGNAL_BASE: i32 = 128;
+/// The last of the standard signals.
+const SIGNAL_MAX: i32 = 31;
+/// The signals of an ordinary failure: a broken connection, and a command's own timeout.
+const ORDINARY_SIGNALS: [i32; 3] = [SIGPIPE, SIGALRM, SIGTERM];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kill {
@@ -297,10 +306,7 @@ impl Scheduler {
         if self.has_lost_driver
             && let Some(at) = self.queue.iter().position(|it| it.kind == Kind::Finally)
         {
-            let name = self.queue.remove(at).map(|it| it.name).unwrap_or_default();
-            self.results
-                .notes
-                .insert(format!("{name} did not run, because a driver was killed with its node"));
+            self.results.left_out = self.queue.remove(at).map(|it| it.name);
         }
         self.due = now.saturating_add(if self.queue.is_empty() { 0 } else { self.settle });
         let stops =
@@ -407,7 +413,7 @@ impl Scheduler {
                 name: ENTRYPOINT.to_owned(),
                 invocation: 0,
                 status: status.to_string(),
-                verdict: verdict(&[Violation::Nonzero], status, false),
+                verdict: verdict(&[Violation::Nonzero], status, false, &[]),
                 log_tail: tail,
             };
             self.note_failure(failure, out);
@@ -417,7 +423,11 @@ impl Scheduler {
     /// Records the first failure of each command and status.
     fn note_failure(&mut self, failure: CommandFailure, out: &mut Vec<Action>) {
         let failures = &mut self.results.failures;
-        if !failures.iter().any(|it| it.name == failure.name && it.status == failure.status) {
+        // An ordinary failure must not hide a later crash with the same exit code.
+        let is_alike = |it: &CommandFailure| {
+            it.name == failure.name && it.status == failure.status && it.verdict == failure.verdict
+        };
+        if !failures.iter().any(is_alike) {
             failures.push(failure);
             out.push(Action::Note(Note::Commands(self.results.clone())));
         }
@@ -596,7 +606,7 @@ impl Scheduler {
         }
 
         self.service.failed(&command.name);
-        let verdict = verdict(&command.violations, status, kill.is_some());
+        let verdict = verdict(&command.violations, status, kill.is_some(), &tail);
         if matches!(command.kind, Kind::Before | Kind::First) && verdict != CheckVerdict::Violation
         {
             let (name, output) = (&command.name, end_of_log(&tail));
@@ -664,11 +674,16 @@ fn field<T: DeserializeOwned>(reply: &AnyReply, name: &str) -> Result<T, String>
 }
 
 /// The verdict for an unsuccessful command; `Valid` if the failure is tolerated.
-fn verdict(violations: &[Violation], status: ExitStatus, has_hung: bool) -> CheckVerdict {
+fn verdict(
+    violations: &[Violation],
+    status: ExitStatus,
+    has_hung: bool,
+    tail: &[String],
+) -> CheckVerdict {
     let is_listed = |violation| violations.contains(&violation);
     let code = match status {
         ExitStatus::Code { code } => code,
-        ExitStatus::Signal { signal, .. } => 128 + signal,
+        ExitStatus::Signal { signal, .. } => SHELL_SIGNAL_BASE + signal,
     };
     match code {
         _ if has_hung && is_listed(Violation::Hang) => CheckVerdict::Violation,
@@ -677,6 +692,101 @@ fn verdict(violations: &[Violation], status: ExitStatus, has_hung: bool) -> Chec
         // from the harness or the OOM killer.
         126 | 127 | 137 => CheckVerdict::Unknown,
         _ if is_listed(Violation::Nonzero) => CheckVerdict::Violation,
+        _ if has_crashed(code, tail) => CheckVerdict::Unknown,
         _ => CheckVerdict::Valid,
+    }
+}
+
+/// Whether a command with this exit code, as a shell shows it, crashed instead of reporting an
+/// error. Any other uncaught exception is how a script reports that a node is down.
+fn has_crashed(code: i32, tail: &[String]) -> bool {
+    let signal = code - SHELL_SIGNAL_BASE;
+    let is_fatal_signal = (1..=SIGNAL_MAX).contains(&signal) && !ORDINARY_SIGNALS.contains(&signal);
+
+    // The exit code must fit the panic, because a client may only quote that of a server.
+    let has_panicked = tail.iter().any(|line| crash_log::is_panic(line))
+        && crash_log::is_crash(code, &tail.join("\n"), Duration::MAX);
+    let has_asserted = crash_log::cause(tail).is_some_and(|it| it.contains("AssertionError"));
+
+    is_fatal_signal
+        || has_panicked
+        || has_asserted
+        || crash_log::is_memory_fault(ExitStatus::Code { code }, tail, false)
+}
+
+#[cfg(test)]
+mod tests {
+    use cluster::system::test_commands::TestCommands;
+    use nix::libc::{SIGABRT, SIGKILL, SIGSEGV};
+
+    use super::*;
+    use crate::coordinator::tests::simulator;
+
+    fn command(kind: Kind) -> TestCommand {
+        let name = kind.phase().to_owned();
+        TestCommand { name, kind, argv: Vec::new(), violations: Vec::new(), role: None }
+    }
+
+    /// A scheduler after these exits of a command that lists no violation.
+    fn after(kind: Kind, exits: &[(ExitStatus, &str, Option<Lost>)]) -> Scheduler {
+        let mut all = TestCommands::default();
+        all.templates = vec![vec![command(Kind::Parallel), command(Kind::Finally)]];
+        let plan = Plan { commands: Some(Selection::draw(&all, 0)), ..simulator::plan(0, 1, None) };
+        let mut scheduler = Scheduler::new(&plan).unwrap();
+
+        for &(status, output, lost) in exits {
+            let (invocation, deadline, kill, replies) = Default::default();
+            let running = Running { command: command(kind), invocation, deadline, kill, replies };
+            let tail = output.lines().map(str::to_owned).collect();
+            let exited = Exited { status, tail, history_bytes: 0, lost };
+            scheduler.exited(0, 0, running, exited, &mut Vec::new());
+        }
+        scheduler
+    }
+
+    fn is_undecided(scheduler: &Scheduler) -> bool {
+        scheduler.results.failures.iter().any(|it| it.verdict == CheckVerdict::Unknown)
+    }
+
+    fn signal(signal: i32) -> ExitStatus {
+        ExitStatus::Signal { signal, core: false }
+    }
+
+    #[test]
+    fn an_unlisted_failure_is_tolerated_unless_it_is_a_crash() {
+        let code = |code| ExitStatus::Code { code };
+        let traceback =
+            |error| format!("Traceback (most recent call last):\n  File \"t\"\n{error}");
+        for (status, output, is_crash) in [
+            (code(255), "connection refused", false),
+            (code(1), &traceback("ConnectionRefusedError: [Errno 111]"), false),
+            (code(1), "panic: said the server", false),
+            (signal(SIGPIPE), "", false),
+            (signal(SIGSEGV), "", true),
+            (code(SHELL_SIGNAL_BASE + SIGABRT), "", true),
+            (code(101), "thread 'main' panicked at src/main.rs:1:1:\nlost a write", true),
+            (code(2), "panic: lost a write\n\ngoroutine 1 [running]:\nmain.main()", true),
+            (code(1), &traceback("AssertionError: lost a write"), true),
+        ] {
+            let scheduler = after(Kind::Parallel, &[(code(1), "", None), (status, output, None)]);
+            assert_eq!(is_undecided(&scheduler), is_crash, "{status}: {output}");
+        }
+    }
+
+    #[test]
+    fn only_a_command_under_faults_may_die_with_its_node() {
+        let died = |kind, lost| after(kind, &[(signal(SIGKILL), "", lost)]);
+
+        assert!(!is_undecided(&died(Kind::Parallel, Some(Lost::WhileRunning))));
+        assert!(is_undecided(&died(Kind::Parallel, None)));
+        assert!(is_undecided(&died(Kind::Finally, Some(Lost::WhileRunning))));
+    }
+
+    #[test]
+    fn a_final_command_that_is_left_out_is_recorded() {
+        let mut scheduler =
+            after(Kind::Parallel, &[(signal(SIGKILL), "", Some(Lost::WhileRunning))]);
+        scheduler.finish(0);
+        assert_eq!(scheduler.results.left_out.as_deref(), Some("after"));
     }
 }
