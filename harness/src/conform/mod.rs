@@ -15,6 +15,8 @@ use cluster::system::test_commands::TestCommands;
 use results::PartialSettings;
 use search::frontend::{Frontend, usage};
 use search::interrupts::Interrupts;
+use search::run::UsageError;
+use search::situations::cases;
 use tokio::runtime::Handle;
 
 pub use report::{Report, Row, Status};
@@ -39,6 +41,8 @@ pub struct Request<'a> {
 pub fn check(request: &Request, rule: Option<&str>) -> anyhow::Result<Vec<Row>> {
     let (name, workload) = (&request.scenario.system, request.scenario.workload.as_deref());
     let system = System::load_for(name.as_deref().unwrap_or_default(), workload).map_err(usage)?;
+    check_impossible_cases(&system)?;
+
     let default = system.defaults.as_ref().and_then(|it| it.workload.as_deref());
     let has_commands =
         workload.or(default).map_or(system.defaults_to_commands(), TestCommands::is_workload);
@@ -56,4 +60,13 @@ pub fn check(request: &Request, rule: Option<&str>) -> anyhow::Result<Vec<Row>> 
         rows.extend(sensitivity::check(request)?);
     }
     Ok(rows)
+}
+
+/// Refuses an id that is neither a case of the Raft suite nor a rule of the contract.
+fn check_impossible_cases(system: &System) -> Result<(), UsageError> {
+    for id in system.impossible_cases.keys().filter(|id| !contract::is_rule(id)) {
+        cases::named(id)
+            .map_err(|why| usage(format!("`impossible_cases`: {why}, and rules such as E5")))?;
+    }
+    Ok(())
 }

@@ -53,6 +53,11 @@ pub struct Row {
     pub run_dir: Option<PathBuf>,
 }
 
+/// The detail of a row that the system file's `impossible_cases` excuses.
+pub fn declared_impossible(reason: &str) -> String {
+    format!("declared impossible: {reason}")
+}
+
 /// All rows for one system.
 #[derive(Debug, Serialize)]
 pub struct Report {

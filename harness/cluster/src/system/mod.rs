@@ -244,7 +244,7 @@ pub struct System {
     /// A node that exits with one of these strings at the end of its log is restarted.
     #[serde(default)]
     pub transient_errors: Vec<String>,
-    /// The cases of `conform --raft` whose situation cannot occur in this system, each with the
+    /// The cases and rules of `conform` whose situation cannot occur in this system, each with the
     /// reason. Such a case still runs, and is skipped if no run reaches its situation.
     #[serde(default)]
     pub impossible_cases: BTreeMap<String, String>,

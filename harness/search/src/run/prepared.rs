@@ -19,7 +19,6 @@ use super::faults::{self, Faults};
 use super::links::Links;
 use super::workloads::Workloads;
 use super::{Hooks, SetupError, UsageError, maelstrom, service_names};
-use crate::situations::cases;
 
 /// A scenario whose names are validated, and whose system is built.
 pub struct Prepared {
@@ -262,9 +261,6 @@ fn check(scenario: &Settings, system: &System) -> Result<Workloads, UsageError> 
     check_mode(scenario.mode, system)?;
     check_roles(scenario, system)?;
     maelstrom::check(scenario, system)?;
-    for id in system.impossible_cases.keys() {
-        cases::named(id).map_err(|why| UsageError(format!("`impossible_cases`: {why}")))?;
-    }
     if scenario.episode.is_some()
         && (system.backend(scenario.mode) != Backend::TracedLockstep
             || has_quiet_times(scenario, system)

@@ -102,11 +102,7 @@ pub fn run(subject: &Subject) -> Result<Findings> {
         None if is_written && logs.is_empty() && !syntax.has_failed(Rule::TraceFields) => {
             found.add(Rule::HashOwn, Status::NotOffered, "no `append` events")
         }
-        None => found.add(
-            Rule::HashOwn,
-            Status::NotReached,
-            "no altered value was replicated by a stable leader",
-        ),
+        None => found.miss(Rule::HashOwn, "no altered value was replicated by a stable leader"),
     }
     Ok(found)
 }

@@ -4,12 +4,13 @@
 //! Several experiments and modes may exercise a rule. A failure in any of them outweighs the
 //! passes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use results::scenario::Mode;
 
 use super::rules::{LIBRARY_RULES, RULES, Rule};
+use crate::conform::report::declared_impossible;
 use crate::conform::{Row, Status};
 
 const LIBRARY: &str =
@@ -22,6 +23,8 @@ const RUN_ADVICE: &str = "See the run's report. This is more likely a bug in the
 #[derive(Debug, Default)]
 pub struct Findings {
     list: Vec<(Rule, Status, String)>,
+    /// The rules whose situation did not occur, each with what was missing.
+    missed: Vec<(Rule, &'static str)>,
     pub run_dir: Option<PathBuf>,
     /// The first violated check of the run.
     pub violation: Option<String>,
@@ -49,6 +52,12 @@ impl Findings {
 
     pub fn fail(&mut self, rule: Rule, detail: impl Into<String>) {
         self.add(rule, Status::Fail, detail);
+    }
+
+    /// Records that the rule's situation did not occur. Unlike an undecided run, the system file
+    /// may declare that impossible.
+    pub fn miss(&mut self, rule: Rule, what: &'static str) {
+        self.missed.push((rule, what));
     }
 
     pub fn has_failed(&self, rule: Rule) -> bool {
@@ -79,10 +88,11 @@ pub fn unexplained(all: &[(Option<Mode>, Findings)]) -> Option<Row> {
 }
 
 /// Merges the findings into one row per rule. `lacks` explains why a rule does not apply to the
-/// system.
+/// system, and `impossible` is its `impossible_cases`.
 pub fn rows(
     all: &[(Option<Mode>, Findings)],
     lacks: impl Fn(Rule) -> Option<&'static str>,
+    impossible: &BTreeMap<String, String>,
 ) -> Vec<Row> {
     let row = |&(rule, id, title, fix): &(Rule, &str, &str, &str)| {
         let with = |status| {
@@ -112,8 +122,14 @@ pub fn rows(
             row(Status::Pass, &modes(Status::Pass))
         } else if let Some((.., why)) = with(Status::NotOffered).next() {
             row(Status::NotOffered, why)
+        } else if let Some((.., why)) = with(Status::NotReached).next() {
+            row(Status::NotReached, why)
         } else {
-            row(Status::NotReached, with(Status::NotReached).next().map_or("", |it| it.2))
+            let mut missed = all.iter().flat_map(|(_, found)| &found.missed);
+            match (missed.find(|(of, _)| *of == rule), impossible.get(id)) {
+                (Some(_), Some(why)) => row(Status::NotOffered, &declared_impossible(why)),
+                (missed, _) => row(Status::NotReached, missed.map_or("", |(_, what)| what)),
+            }
         }
     };
     RULES.iter().map(row).collect()
@@ -128,7 +144,8 @@ mod tests {
         let (mut tcp, mut stdio) = (Findings::default(), Findings::default());
         tcp.pass(Rule::Starts);
         stdio.fail(Rule::Starts, "why");
-        let rows = rows(&[(Some(Mode::Tcp), tcp), (Some(Mode::Stdio), stdio)], |_| None);
+        let rows =
+            rows(&[(Some(Mode::Tcp), tcp), (Some(Mode::Stdio), stdio)], |_| None, &BTreeMap::new());
         assert_eq!((rows[0].status, rows[0].detail.as_str()), (Status::Fail, "stdio: why"));
         assert!(rows[1..].iter().all(|row| row.status == Status::NotReached));
     }
@@ -142,5 +159,20 @@ mod tests {
 
         all[0].1.fail(Rule::ReadWrite, "the same read");
         assert!(unexplained(&all).is_none());
+    }
+
+    #[test]
+    fn a_declaration_excuses_a_missed_situation_but_no_undecided_run() {
+        let status = |found, is_declared: bool| {
+            let declared = is_declared.then(|| ("L1".to_owned(), "why".to_owned()));
+            rows(&[(None, found)], |_| None, &BTreeMap::from_iter(declared))[0].status
+        };
+        let missed = || Findings { missed: vec![(Rule::Starts, "what")], ..Findings::default() };
+        assert_eq!(status(missed(), true), Status::NotOffered);
+        assert_eq!(status(missed(), false), Status::NotReached);
+
+        let mut undecided = missed();
+        undecided.add(Rule::Starts, Status::NotReached, "unknown");
+        assert_eq!(status(undecided, true), Status::NotReached);
     }
 }

@@ -107,7 +107,7 @@ pub fn check(
             acknowledged(ops, kill.map(|it| it.time), found);
         }
     }
-    found.add(Rule::Definite, Status::NotReached, "no write failed and was read back");
+    found.miss(Rule::Definite, "no write failed and was read back");
 
     // The first check of a run is the workload's own.
     if let Some(check) = run.checks.first().filter(|_| !subject.has_registers && kill.is_some()) {

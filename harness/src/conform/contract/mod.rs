@@ -64,6 +64,10 @@ fn experiments(rule: Option<Rule>) -> [Experiment; 5] {
     all
 }
 
+pub fn is_rule(id: &str) -> bool {
+    RULES.iter().any(|(_, known, ..)| *known == id)
+}
+
 /// Checks every rule in every mode that the system offers. With `only`, checks that one rule and
 /// stops when it fails.
 pub fn check(request: &Request, only: Option<&str>) -> Result<Vec<Row>> {
@@ -91,7 +95,7 @@ pub fn check(request: &Request, only: Option<&str>) -> Result<Vec<Row>> {
         Err(SetupError::Describe(why)) => {
             let mut found = Findings::default();
             found.fail(Rule::Describe, why);
-            return Ok(findings::rows(&[(None, found)], |_| None));
+            return Ok(findings::rows(&[(None, found)], |_| None, &system.impossible_cases));
         }
         Err(SetupError::Usage(error)) => return Err(error.into()),
     };
@@ -111,7 +115,8 @@ pub fn check(request: &Request, only: Option<&str>) -> Result<Vec<Row>> {
     let mut found = found.into_iter().collect::<Result<Vec<_>>>()?;
     found.extend(subjects.first().map(|it| (None, it.check_description())));
 
-    let mut rows = findings::rows(&found, |rule| subjects.iter().map(|it| it.lacks(rule)).min()?);
+    let lacks = |rule| subjects.iter().map(|it| it.lacks(rule)).min()?;
+    let mut rows = findings::rows(&found, lacks, &system.impossible_cases);
     rows.retain(|row| only.is_none_or(|id| row.id == id));
     if !has_failed.load(Relaxed) {
         rows.extend(findings::unexplained(&found));

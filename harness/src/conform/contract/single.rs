@@ -85,7 +85,7 @@ impl Bench<'_> {
                 std::thread::sleep(POLL);
             }
         }
-        self.found.add(rule, Status::NotReached, "a cluster of one node did not serve");
+        self.found.miss(rule, "a cluster of one node did not serve");
         Ok(None)
     }
 
@@ -321,7 +321,7 @@ impl Bench<'_> {
                 );
             }
         }
-        self.found.add(Rule::Forgets, Status::NotReached, "no halt between `write` and `fsync`");
+        self.found.miss(Rule::Forgets, "no halt between `write` and `fsync`");
         Ok(())
     }
 

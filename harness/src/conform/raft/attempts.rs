@@ -12,6 +12,7 @@ use search::situations::reached::{self, Outcome};
 
 use super::options::{self, Coverage};
 use super::suite::{Attempt, NeverServed, Suite};
+use crate::conform::report::declared_impossible;
 use crate::conform::{Row, Status};
 
 /// The distance between the seeds that repeat a stall, which keeps them apart from the other seeds.
@@ -85,7 +86,7 @@ pub fn decide(case: &Case, suite: &Suite, coverage: &mut Coverage) -> anyhow::Re
     let why_impossible = suite.prepared.declarations().0.impossible_cases.get(case.id);
     Ok(match (attempts.best, why_impossible) {
         (Some((Shown::Missed, _)), Some(why)) => {
-            row(case, Status::NotOffered, format!("declared impossible: {why}"), None)
+            row(case, Status::NotOffered, declared_impossible(why), None)
         }
         (Some((_, row)), _) => row,
         (None, _) => row(case, Status::NotReached, "interrupted".to_owned(), None),

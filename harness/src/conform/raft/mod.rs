@@ -38,6 +38,8 @@ pub fn check(request: &Request, ids: &[String]) -> anyhow::Result<Results> {
     let is_selected = |id: &str| ids.is_empty() || ids.iter().any(|it| it == id);
 
     let mut suite = Suite::new(request, request.scenario.clone())?;
+    super::check_impossible_cases(suite.prepared.declarations().0)?;
+
     let calm = suite.run(suite.script(0).finish(suite.base().clone()), 0)?;
     suite.follow_group(&calm.record)?;
     let kinds = calm.record.events.iter().map(|event| &event.kind);
