@@ -380,6 +380,9 @@ impl System {
                 return Err(format!("`{key}` has a blank string, which every log has"));
             }
         }
+        if let Some((id, _)) = self.impossible_cases.iter().find(|(_, why)| why.trim().is_empty()) {
+            return Err(format!("`impossible_cases.{id}` needs a reason"));
+        }
         if !self.transient_errors.is_empty() && !self.model.durable {
             return Err("`transient_errors` restarts nodes, so it needs `model.durable`".to_owned());
         }
@@ -455,6 +458,7 @@ mod tests {
             ("[files]\n\"data/a\" = \"\"\n\"{data_dir}/a\" = \"\"", "are the same file"),
             ("transient_errors = [\"\"]", "blank string"),
             ("allow_uncaught = [\" \"]", "blank string"),
+            ("impossible_cases.split-vote = ' '", "needs a reason"),
             ("init = [[]]", "empty command"),
             ("[processes.main]\ncommand = [\"x\"]", "reserved"),
             ("[processes.a]\ncommand = []", "is empty"),

@@ -75,6 +75,9 @@ pub fn run(subject: &Subject) -> Result<Findings> {
         }
     }
     let mut found = run.findings();
+    // whitewater has altered a message, so the nodes cannot agree.
+    found.violation = None;
+
     let is_written = script.found.get(Rule::HashOwn, Status::Pass).is_some();
     match leaders.first().filter(|it| is_written && leaders.len() == 1 && senders.contains(**it)) {
         Some(leader) => {
@@ -99,11 +102,7 @@ pub fn run(subject: &Subject) -> Result<Findings> {
         None if is_written && logs.is_empty() && !syntax.has_failed(Rule::TraceFields) => {
             found.add(Rule::HashOwn, Status::NotOffered, "no `append` events")
         }
-        None => found.add(
-            Rule::HashOwn,
-            Status::NotReached,
-            "no altered value was replicated by a stable leader",
-        ),
+        None => found.miss(Rule::HashOwn, "no altered value was replicated by a stable leader"),
     }
     Ok(found)
 }

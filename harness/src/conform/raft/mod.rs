@@ -38,6 +38,8 @@ pub fn check(request: &Request, ids: &[String]) -> anyhow::Result<Results> {
     let is_selected = |id: &str| ids.is_empty() || ids.iter().any(|it| it == id);
 
     let mut suite = Suite::new(request, request.scenario.clone())?;
+    super::check_impossible_cases(suite.prepared.declarations().0)?;
+
     let calm = suite.run(suite.script(0).finish(suite.base().clone()), 0)?;
     suite.follow_group(&calm.record)?;
     let kinds = calm.record.events.iter().map(|event| &event.kind);
@@ -56,8 +58,15 @@ pub fn check(request: &Request, ids: &[String]) -> anyhow::Result<Results> {
     if is_selected(costs::ID) && can_steer && !suite.is_interrupted() {
         match costs::compare(&suite, &mut rows) {
             Ok(measured) => costs = measured,
-            // Advice must not discard the rows.
-            Err(error) => request.frontend.note(&format!("the costs were not measured: {error}")),
+            // The error must not discard the other rows.
+            Err(error) => rows.push(Row {
+                id: costs::ID.to_owned(),
+                title: costs::TITLE.to_owned(),
+                status: Status::NotReached,
+                detail: error.to_string(),
+                fix: None,
+                run_dir: None,
+            }),
         }
     }
     Ok(Results { rows, options, costs })
