@@ -100,8 +100,10 @@ fn each_excuse_names_a_test_that_exists() {
     let rows = Vec::from_iter(section.lines().filter(|it| it.starts_with("| ")).skip(1));
     assert!(!rows.is_empty());
     for row in rows {
-        let test = format!("fn {}(", row.rsplit('`').nth(1).unwrap());
-        assert!(sources.iter().any(|(_, text)| text.contains(&test)), "{row}");
+        for name in row.rsplit('|').nth(1).unwrap().split(',') {
+            let test = format!("fn {}(", name.trim_matches([' ', '`']));
+            assert!(sources.iter().any(|(_, text)| text.contains(&test)), "{row}");
+        }
     }
 }
 
