@@ -20,9 +20,12 @@ const STDIN_MIB_MAX: usize = 64;
 pub static STDIN: OnceLock<Result<Vec<u8>, String>> = OnceLock::new();
 
 pub(super) fn environment() -> impl Iterator<Item = (String, String)> {
+    // The command stands in for one that the user would type, and its output is not stored.
+    let is_limited = std::env::var_os(environment::PASS_VARIABLE).is_some();
     let inherited = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)))
-        .filter(|(name, _)| environment::is_passed(name) && !VOLATILE.contains(&name.as_str()));
+        .filter(move |(name, _)| !is_limited || environment::is_passed(name))
+        .filter(|(name, _)| !VOLATILE.contains(&name.as_str()));
     // Disable Python's bytecode cache. Otherwise the first run would write the cache and later runs
     // would read it, so the runs would differ.
     let own = [("TMPDIR", TMPDIR), ("PYTHONDONTWRITEBYTECODE", "1")];

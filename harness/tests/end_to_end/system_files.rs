@@ -315,18 +315,24 @@ fn a_cached_build_is_renewed_when_its_inputs_change() {
 
 #[test]
 #[ignore = "second tier"]
-fn only_named_variables_are_inherited_on_request() {
+fn only_named_variables_are_inherited() {
     let scene = Scene::new("system-files-environment");
-    let system = scene.system("env", "sh", &["-c", "echo $WANTED $SECRET $GIVEN; command -v sh"]);
-    let log = |pass: &[(&str, &str)]| {
-        let env = [&[("WANTED", "wanted"), ("SECRET", "secret")], pass].concat();
-        let run = format!("run --system {system} --nodes 1 --env GIVEN=given --out out");
-        scene.start_with(&run, &env).finish().expect(USAGE);
-        std::fs::read_to_string(scene.path("out/latest/nodes/n1/log")).unwrap()
-    };
-    assert!(log(&[]).starts_with("wanted secret given\n/"));
-    assert!(log(&[("WHITEWATER_PASS_ENV", "UNSET, WANTED")]).starts_with("wanted given\n/"));
-    assert!(log(&[("WHITEWATER_PASS_ENV", "")]).starts_with("given\n/"));
+    let system =
+        scene.system("env", "sh", &["-c", "exec >&2; echo $WANTED $SECRET $GIVEN; command -v sh"]);
+    for mode in ["tcp", "lockstep"] {
+        let log = |before: &str| {
+            let run = format!(
+                "{before} WANTED=wanted SECRET=secret whitewater run --system {system} --mode {mode} \
+                 --nodes 1 --env GIVEN=given --out out >&2 || cat out/latest/nodes/n1/log"
+            );
+            crate::fixes::shell(&scene, &run)
+        };
+        assert!(log("unset WHITEWATER_PASS_ENV;").starts_with("given\n/"), "{mode}");
+        assert!(
+            log("WHITEWATER_PASS_ENV='UNSET, WANTED'").starts_with("wanted given\n/"),
+            "{mode}"
+        );
+    }
 }
 
 #[test]

@@ -53,7 +53,8 @@ impl Scene {
         let number = SCENES.fetch_add(1, Ordering::Relaxed);
         Scene {
             dir: tempfile::Builder::new().prefix("whitewater-e2e-").tempdir().unwrap(),
-            mark: format!("{name}-{}-{number}", std::process::id()),
+            // Traced programs inherit it, and another length could move their heap.
+            mark: format!("{name}-{:07}-{number:04}", std::process::id()),
             started: AtomicU32::new(0),
             allows_harness_failure: false,
         }
@@ -117,6 +118,7 @@ impl Scene {
         let child = command
             .current_dir(self.dir.path())
             .env(MARK, &self.mark)
+            .env("WHITEWATER_PASS_ENV", MARK)
             .env("WHITEWATER_DEFAULT_SEED", "1")
             .env_remove("RUST_BACKTRACE")
             .envs(env.iter().copied())

@@ -34,12 +34,12 @@ pub struct Output {
     pub stderr: Vec<u8>,
 }
 
-/// Runs `argv` with `input` as stdin. After `limit`, the command and its descendants are killed.
+/// Runs `argv` with `input` as stdin, and a node's environment. After `limit`, the command and its descendants are killed.
 ///
 /// # Errors
 /// The command cannot be spawned, or times out.
 pub fn run_within(argv: &[String], input: Stdio, limit: Duration) -> Result<Output, String> {
-    let mut command = Command::new(&argv[0]);
+    let mut command = super::environment::command(&argv[0]);
     command.args(&argv[1..]).stdin(input);
     finish_within(command, limit)
 }

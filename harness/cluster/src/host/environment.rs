@@ -1,36 +1,44 @@
 //! The part of the harness's environment that the programs of a run inherit.
 //!
-//! Their output may be saved in a run directory, and may show their variables. With
-//! `WHITEWATER_PASS_ENV`, a user restricts them to a few basic variables and the listed ones.
+//! Their output is saved in a run directory, and may show their variables. So they get only a few
+//! basic variables, and those that the user names.
 
+use std::collections::BTreeMap;
 use std::process::Command;
 
-/// If set, programs inherit only [`BASIC`], `TMPDIR` and the variables that it lists.
+/// Lists the variables that programs inherit besides [`BASIC`] and `TMPDIR`.
 pub const PASS_VARIABLE: &str = "WHITEWATER_PASS_ENV";
 
 /// The variables that every program inherits, also under the tracer.
 pub const BASIC: [&str; 5] = ["PATH", "HOME", "JAVA_HOME", "LD_LIBRARY_PATH", "LANG"];
 
 /// The values of [`BASIC`].
-pub fn basic() -> std::collections::BTreeMap<String, String> {
+pub fn basic() -> BTreeMap<String, String> {
     BASIC.into_iter().filter_map(|it| Some((it.to_owned(), std::env::var(it).ok()?))).collect()
+}
+
+/// The values of the variables that the user has named in [`PASS_VARIABLE`].
+pub fn named() -> BTreeMap<String, String> {
+    let with_value = |name: String| std::env::var(&name).ok().map(|value| (name, value));
+    names().into_iter().filter_map(with_value).collect()
 }
 
 /// A command with the filtered environment. Use it for programs whose output may be saved in a run
 /// directory.
 pub fn command(program: impl AsRef<std::ffi::OsStr>) -> Command {
+    let passed = std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_passed));
     let mut command = Command::new(program);
-    if std::env::var_os(PASS_VARIABLE).is_some() {
-        let passed = std::env::vars_os().filter(|(name, _)| name.to_str().is_some_and(is_passed));
-        command.env_clear().envs(passed);
-    }
+    command.env_clear().envs(passed);
     command
 }
 
-/// Whether [`PASS_VARIABLE`] lets programs inherit this variable.
+/// Whether programs inherit this variable.
 pub fn is_passed(name: &str) -> bool {
-    let Some(listed) = std::env::var_os(PASS_VARIABLE) else { return true };
-    let listed = listed.to_string_lossy();
-    let listed = listed.split(|it: char| it == ',' || it.is_whitespace());
-    listed.chain(BASIC).chain(["TMPDIR"]).any(|it| it == name)
+    BASIC.contains(&name) || name == "TMPDIR" || names().iter().any(|it| it == name)
+}
+
+fn names() -> Vec<String> {
+    let listed = std::env::var(PASS_VARIABLE).unwrap_or_default();
+    let names = listed.split(|it: char| it == ',' || it.is_whitespace());
+    names.filter(|it| !it.is_empty()).map(str::to_owned).collect()
 }

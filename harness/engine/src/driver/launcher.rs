@@ -101,7 +101,7 @@ impl Launcher {
         host.map(|it| it.env.clone()).unwrap_or_default()
     }
 
-    /// The environment of a tracee. It inherits few variables, and none that vary between runs.
+    /// The environment of a tracee. Only those that the user names may vary between runs.
     pub(super) fn traced_env(&self, own: BTreeMap<String, String>) -> BTreeMap<String, String> {
         let inherited = self
             .surroundings
@@ -111,7 +111,8 @@ impl Launcher {
             .map(|it| (it.0.as_str(), it.1.clone()));
         // Cached bytecode would make runs differ.
         let fixed = [("PYTHONDONTWRITEBYTECODE", "1".into()), ("TMPDIR", "/tmp".into())];
-        inherited.chain(fixed).map(|(name, value)| (name.to_owned(), value)).chain(own).collect()
+        let basic = inherited.chain(fixed).map(|(name, value)| (name.to_owned(), value));
+        cluster::host::environment::named().into_iter().chain(basic).chain(own).collect()
     }
 }
 

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use cluster::host::command::kill_on_parent_death;
+use cluster::host::environment;
 use cluster::words::truncate;
 use results::Span;
 
@@ -67,7 +68,7 @@ impl Confirmation {
             let is_over = || {
                 has_missed.load(Ordering::Relaxed) || should_stop() || began.elapsed() > TIME_LIMIT
             };
-            let mut bash = Command::new("bash");
+            let mut bash = environment::command("bash");
             bash.arg("../script.sh").current_dir(&programs).envs(&self.variables);
             bash.env("PATH", &path).env("TRIES", "1").env("TMPDIR", scratch.path());
 
