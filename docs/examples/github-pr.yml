@@ -42,15 +42,15 @@ jobs:
         # On a changed build, a test needs other seeds. If the time runs out, it is undecided.
         run: whitewater run --regressions regressions --for 5m --system ./system.toml --binary bin/server
       - name: Compare the change with its base
-        # Without --allow-doubts, a failure that did not recur, or that no time was left for, fails the job too.
-        run: exec whitewater soak --for 10m --min-runs 10 --system ./system.toml --binary bin/server --base ../base/bin/server --allow-doubts
+        # A failure that only the change has shown fails the job, unless known.toml lists it.
+        run: exec whitewater soak --for 10m --min-runs 10 --system ./system.toml --binary bin/server --base ../base/bin/server --known known.toml
       - name: Show the summary
         if: ${{ !cancelled() }}
         run: test ! -f results/soaks/latest/summary.md || cat results/soaks/latest/summary.md >> "$GITHUB_STEP_SUMMARY"
       - name: Archive the results
-        # upload-artifact rejects a file name with a colon, which a node may create.
+        # The copy lacks the secrets. It needs the variables that the runs had, so set those for the whole job.
         if: failure()
-        run: mkdir -p results && tar -czf results.tar.gz results
+        run: mkdir -p results && whitewater export results --format masked --out results.tar.gz
       - uses: actions/upload-artifact@v7
         if: failure()
         with:

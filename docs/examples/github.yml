@@ -3,7 +3,9 @@
 name: soak
 on:
   schedule:
-    - cron: "0 1 * * *"
+    # Each night takes four hours, or 7,200 minutes a month. GitHub may drop runs at the full hour, and
+    # disables the schedules of a public repository after 60 days without activity.
+    - cron: "23 1 * * *"
   workflow_dispatch:
 permissions:
   contents: read
@@ -68,9 +70,9 @@ jobs:
         if: always()
         run: for out in soaks races; do if [ -d $out/latest ]; then cat $out/latest/summary.md >> "$GITHUB_STEP_SUMMARY"; fi; done
       - name: Archive the soak
-        # upload-artifact rejects a file name with a colon, which a node may create.
+        # The copy lacks the secrets. It needs the variables that the runs had, so set those for the whole job.
         if: always()
-        run: mkdir -p soaks races && tar -czf soak.tar.gz soaks races
+        run: mkdir -p soaks races && whitewater export soaks races --format masked --out soak.tar.gz
       - uses: actions/upload-artifact@v7
         if: always()
         with:

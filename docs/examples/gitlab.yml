@@ -11,7 +11,8 @@
       fi
     - if [ -f go.mod ] || [ -f client/go.mod ]; then apt-get update && apt-get install -y golang-go; fi
     - if [ -f pom.xml ]; then apt-get update && apt-get install -y default-jdk-headless maven; fi
-    - sh install-whitewater.sh && export PATH="$PWD/.whitewater/bin:$PATH"
+    - sh install-whitewater.sh
+    - export PATH="$PWD/.whitewater/bin:$PATH"
   cache:
     - &program
       key:
@@ -37,13 +38,16 @@ whitewater:
       commit=${CI_MERGE_REQUEST_TARGET_BRANCH_SHA:-${CI_MERGE_REQUEST_DIFF_BASE_SHA:-}}
       if [ -n "$commit" ]; then git worktree add --detach "$base" "$commit"; fi
       if [ -f "$base/system.toml" ]; then
-        whitewater soak --for 5m --system system.toml --base "$base/system.toml" --allow-doubts
+        # A failure that only the change has shown fails the job, unless known.toml lists it.
+        whitewater soak --for 5m --system system.toml --base "$base/system.toml" --known known.toml
       else
         whitewater conform system.toml
         whitewater run --system system.toml --mode lockstep --seed 1..101 --until violation
       fi
   after_script:
-    - mkdir -p results && tar -czf results.tar.gz results
+    # The copy lacks the secrets. It needs the variables that the runs had, so set those for the whole job.
+    - mkdir -p results
+    - .whitewater/bin/whitewater export results --format masked --out results.tar.gz
   artifacts:
     when: on_failure
     paths:
@@ -68,11 +72,18 @@ soak:
     - touch known.toml
     - whitewater soak --for 2h --min-runs 50 --system ./system.toml --mode lockstep --out soaks --earlier earlier --known known.toml
   after_script:
-    - mkdir -p soaks && tar -czf soak.tar.gz soaks
-    # A soak that could not start has a summary but no plan, and must not replace the history.
+    # The copy lacks the secrets. It needs the variables that the runs had, so set those for the whole job.
+    - mkdir -p soaks
+    - .whitewater/bin/whitewater export soaks --format masked --out soak.tar.gz
+    # The cache is uploaded too, so it gets its files from that copy. A soak that could not start has a
+    # summary but no plan, and must not replace the history.
     - |
-      if [ -f soaks/latest/plan.json ] && [ -f soaks/latest/summary.json ]; then
-        mkdir -p earlier && cp soaks/latest/plan.json soaks/latest/summary.json soaks/latest/runs.jsonl earlier/
+      copy=$(mktemp -d)
+      tar -xzf soak.tar.gz -C "$copy"
+      night=$copy/soaks/latest
+      if [ -f "$night/plan.json" ] && [ -f "$night/summary.json" ]; then
+        mkdir -p earlier
+        cp "$night/plan.json" "$night/summary.json" "$night/runs.jsonl" earlier/
       fi
   artifacts:
     when: always

@@ -56,6 +56,13 @@ pub use page::IN_PROGRESS;
 /// The page's file name in a run directory.
 pub const FILE_NAME: &str = "report.html";
 
+/// The start of the style sheet, by which a file shows that it is one of these pages.
+pub const MARK: &str = match str::from_utf8(STYLE.as_bytes().split_at(MARK_BYTES).0) {
+    Ok(mark) => mark,
+    Err(_) => panic!("the mark ends within a character"),
+};
+const MARK_BYTES: usize = 100;
+
 const STYLE: &str = include_str!("../assets/report.css");
 
 /// A suggested command: its purpose, and the command line.

@@ -24,6 +24,7 @@ pub mod compressed;
 pub mod coverage;
 pub mod coverage_events;
 pub mod date;
+pub mod derived;
 pub mod entry_ops;
 pub mod evidence;
 pub mod fault_group;

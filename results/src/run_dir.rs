@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 
 use protocol::NodeId;
 
-use crate::{Error, RunId, compressed};
+use crate::{Error, RunId, compressed, derived};
 
 /// The default output directory, relative to the working directory.
 pub const DEFAULT_OUT: &str = "results/runs";
@@ -270,12 +270,16 @@ impl RunDir {
     }
 }
 
-/// Atomically points `latest` in `out` to the entry `id`.
+/// Atomically points `latest` in `out` to the entry `id`, unless a file of the user has that name.
 ///
 /// # Errors
 /// [`Error::Io`] if the link cannot be created.
 pub fn link_latest(out: &Path, id: &str) -> Result<(), Error> {
     let latest = out.join("latest");
+    if !derived::is_free_for_link(&latest) {
+        return Ok(());
+    }
+
     // The temporary name is unique, so no concurrent run renames or removes it.
     let fresh = out.join(format!(".latest-{id}"));
     symlink(id, &fresh).map_err(Error::io("create the link", &fresh))?;
@@ -283,6 +287,14 @@ pub fn link_latest(out: &Path, id: &str) -> Result<(), Error> {
         let _ = fs::remove_file(&fresh);
         Error::io("replace the link", &latest)(error)
     })
+}
+
+/// Removes the link of [`link_latest`]. A failure is ignored, since the next write to `out` has it too.
+pub fn unlink_latest(out: &Path) {
+    let latest = out.join("latest");
+    if derived::is_free_for_link(&latest) {
+        let _ = fs::remove_file(latest);
+    }
 }
 
 /// `name` with every byte but letters, digits, `-`, `_` and inner dots percent-encoded.

@@ -26,6 +26,7 @@ pub mod junit;
 pub mod known_file;
 mod known_update;
 pub mod launcher;
+pub mod masked_copy;
 pub mod pack;
 pub mod regressions;
 mod repetition;

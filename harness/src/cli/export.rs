@@ -1,5 +1,6 @@
 //! `whitewater export`: writes a run as a bug report, a Perfetto trace, a Jepsen history, an lcov
 //! tracefile, or a pack: an archive with the files that it needs to replay on another machine.
+//! It also writes the masked copy of whole directories.
 
 use std::io::{BufWriter, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
@@ -13,12 +14,13 @@ use cluster::manifest::{Entry, Input, Listing, Manifest};
 use cluster::secrets::Secrets;
 use judge::signature::Signature;
 use results::scenario::Overrides;
-use results::{RunDir, Settings, Span, exit_code};
+use results::{RunDir, Settings, Span, derived, exit_code};
 use search::executor;
 use search::frontend::Frontend as _;
 use search::issue::trials::{FEW_SEEDS, Trials};
 use search::issue::{FirstCause, Issue, first_cause};
 use search::launcher::Launcher;
+use search::masked_copy;
 use search::replay::Replay;
 use search::run::page::verdict_of;
 use search::shrink::explicit;
@@ -30,14 +32,14 @@ use crate::browse::export::{self, Format};
 /// Flags of `export`.
 #[derive(Args)]
 pub struct Arguments {
-    /// The run directory.
-    #[arg(default_value = "results/runs/latest")]
-    run: PathBuf,
+    /// The run directory. For `masked`, any directories with runs or soaks.
+    #[arg(value_name = "RUN", default_value = "results/runs/latest")]
+    directories: Vec<PathBuf>,
     /// Export format.
     #[arg(long, value_enum)]
     format: Format,
     /// Output file [default: standard output; for a pack on a terminal, RUN-ID.pack].
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", required_if_eq("format", "masked"))]
     out: Option<PathBuf>,
     /// For `issue`: the time for running the same steps with other seeds and in real time. `0s` runs
     /// only the report's script.
@@ -54,14 +56,20 @@ pub fn main(arguments: &Arguments) -> u8 {
 }
 
 fn export(arguments: &Arguments) -> Result<(), String> {
-    let run = RunDir::open(&arguments.run).map_err(|error| error.to_string())?;
+    let directory = match (&arguments.directories[..], arguments.format, &arguments.out) {
+        (all, Format::Masked, Some(out)) => return write_masked(all, out),
+        ([one], ..) => one,
+        _ => return Err("only --format masked takes several directories".to_owned()),
+    };
+
+    let run = RunDir::open(directory).map_err(|error| error.to_string())?;
     let manifest = Manifest::read(&run.manifest()).map_err(|error| error.to_string())?;
     // These are rendered first, because a run without code coverage or without a violation is a
     // usage error, not a failed write.
     let text = match arguments.format {
         Format::Lcov => export::lcov(&run)?,
         Format::Issue => issue(&run, &manifest, arguments.budget, arguments.out.as_deref())?,
-        Format::Perfetto | Format::Edn => String::new(),
+        Format::Perfetto | Format::Edn | Format::Masked => String::new(),
         Format::Pack => return write_pack(&run, &manifest, arguments.out.as_deref()),
     };
     let render = |out: &mut dyn Write| match arguments.format {
@@ -89,14 +97,42 @@ fn export(arguments: &Arguments) -> Result<(), String> {
     output_file::write(path, run.path(), "", write)
 }
 
+/// The archive gets its name only when it is complete.
+fn write_masked(directories: &[PathBuf], out: &Path) -> Result<(), String> {
+    let folder = std::path::absolute(out).map_err(|error| error.to_string())?.with_file_name("");
+    let folder = folder.canonicalize().unwrap_or(folder);
+    if directories.iter().any(|it| it.canonicalize().is_ok_and(|it| folder.starts_with(it))) {
+        return Err(format!(
+            "{} would contain itself: choose another directory",
+            results::shown(out)
+        ));
+    }
+
+    let mut omissions = Vec::new();
+    output_file::write(out, &directories[0], "", |out| {
+        masked_copy::write(directories, out)
+            .map(|it| omissions = it)
+            .map_err(|it| std::io::Error::other(format!("{it:#}")))
+    })?;
+
+    if !omissions.is_empty() {
+        output::print_note(&format!(
+            "the copy omits {} that may hold secrets; {} in it lists them",
+            cluster::words::plural(omissions.len() as u64, "path"),
+            masked_copy::OMISSIONS
+        ));
+    }
+    Ok(())
+}
+
 /// Writes the archive, and lists its content on stderr.
 fn write_pack(run: &RunDir, manifest: &Manifest, out: Option<&Path>) -> Result<(), String> {
     let default = if std::io::stdout().is_terminal() {
-        format!("{}.pack", run.id())
+        derived::free_name(format!("{}.pack", run.id()).as_ref(), search::pack::has_own_content)
     } else {
         "/dev/stdout".into()
     };
-    let (path, mut listing) = (out.unwrap_or(default.as_ref()), Listing::default());
+    let (path, mut listing) = (out.unwrap_or(&default), Listing::default());
     output_file::write(path, run.path(), "", |out| {
         search::pack::archive(run, out)
             .map(|it| listing = it)
@@ -165,9 +201,9 @@ fn issue(
             let (path, status) = (results::shown(path), issue.script.status());
             output::print_note(&format!("its script is {path}. {status}"));
         }
-        None if issue.script.exists() => output::print_note(
-            "--out NAME.md also writes the steps as a script, if NAME.sh is free",
-        ),
+        None if issue.script.exists() => {
+            output::print_note("--out NAME.md also writes the steps as a script")
+        }
         None => {}
     }
 

@@ -12,6 +12,8 @@ use serde_json::json;
 use super::verdict_text::shown;
 use super::{Format, help, output, usage_error};
 
+const NIGHTS_PER_MONTH: u64 = 30;
+
 /// Flags of `init`.
 #[derive(Args)]
 #[command(after_long_help = help::init())]
@@ -106,6 +108,14 @@ pub fn main(arguments: &Arguments) -> u8 {
             0,
             &format!("Before you push, name whitewater's repository in {}.", kit::INSTALLER.0),
         );
+    }
+    if let Some(minutes) = kit::nightly_length(jobs).map(|it| it.as_secs() / 60) {
+        let text = format!(
+            "The nightly job takes {minutes} CI minutes, or {} minutes a month, which may exceed \
+             your plan. To spend fewer, lower its --for and --min-runs.",
+            minutes * NIGHTS_PER_MONTH
+        );
+        page.paragraph(0, &text);
     }
     output::print(page);
     exit_code::VALID

@@ -138,7 +138,7 @@ enum Browse {
     Serve(serve::Arguments),
     /// List runs and their verdicts, or query them in SQL.
     Runs(runs::Arguments),
-    /// Export a run as a pack, a bug report, a Perfetto trace, a Jepsen history or an lcov tracefile.
+    /// Export a run as a pack, a bug report, a Perfetto trace, a Jepsen history, an lcov tracefile or a masked copy.
     Export(export::Arguments),
 }
 

@@ -13,7 +13,7 @@ use cluster::manifest::Manifest;
 use judge::Watch;
 use judge::inputs::Subject;
 use results::code_coverage::CodeCoverage;
-use results::{BudgetLimits, RunDir, RunVerdict, ShouldStop, exit_code};
+use results::{BudgetLimits, RunDir, RunVerdict, ShouldStop, derived, exit_code};
 use search::pack;
 use search::run::page;
 
@@ -57,8 +57,19 @@ fn write_run(arguments: &Arguments) -> Result<PathBuf, String> {
         true => arguments.run.with_added_extension("html"),
         false => run.path().join(report::FILE_NAME),
     };
-    let path = arguments.out.clone().unwrap_or(default);
+    let path = arguments.out.clone().unwrap_or_else(|| free_name(&default));
     write(&Subject::Run(run), &verdict, &path, &(Arc::new(|| false) as _)).map(|()| path)
+}
+
+fn free_name(usual: &Path) -> PathBuf {
+    derived::free_name(usual, derived::marked(report::MARK))
+}
+
+/// The name of the file in an input directory that a page may replace: the usual one, or the
+/// numbered one that it got instead.
+fn replaceable<'a>(path: &'a Path, usual: &'a str) -> &'a str {
+    let is_numbered = free_name(&path.with_file_name(usual)) == path;
+    path.file_name().and_then(|it| it.to_str()).filter(|_| is_numbered).unwrap_or(usual)
 }
 
 /// Writes the code coverage page of a soak, which may still be running.
@@ -68,8 +79,9 @@ fn write_soak(arguments: &Arguments) -> Result<PathBuf, String> {
     let page = coverage.report().as_ref().map(report::code_coverage::page).ok_or_else(|| {
         format!("{}: the soak has no code coverage; its report is summary.md", results::shown(soak))
     })?;
-    let path = arguments.out.clone().unwrap_or_else(|| soak.join(name));
-    output_file::write(&path, soak, name, |out| out.write_all(page.as_bytes())).map(|()| path)
+    let path = arguments.out.clone().unwrap_or_else(|| free_name(&soak.join(name)));
+    output_file::write(&path, soak, replaceable(&path, name), |out| out.write_all(page.as_bytes()))
+        .map(|()| path)
 }
 
 /// Writes the page of a subject that was just checked, within the rest of the check's budget.
@@ -136,7 +148,7 @@ fn write(
         _ => subject.path(),
     };
     let write = |out: &mut dyn Write| out.write_all(page.as_bytes());
-    output_file::write(path, input, report::FILE_NAME, write)
+    output_file::write(path, input, replaceable(path, report::FILE_NAME), write)
 }
 
 /// Writes the page into the directory of a finished run. A failure is reported on standard error

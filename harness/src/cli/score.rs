@@ -167,6 +167,7 @@ fn seed(given: Option<u64>, out: &Path) -> anyhow::Result<u64> {
     let seed = given.or(stored).unwrap_or_else(machine::fresh_seed);
     std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", shown(out)))?;
     if stored != Some(seed) {
+        results::derived::claim(&path, |_| stored.is_some())?;
         write_atomically(&path, format!("{seed}\n").as_bytes())?;
     }
     Ok(seed)

@@ -146,7 +146,7 @@ pub fn rate(
         }
         true
     });
-    let _ = std::fs::remove_file(out.join("latest"));
+    results::run_dir::unlink_latest(&out);
     let _ = std::fs::remove_dir(&out);
 
     let recurrence = results.recurrence(before);

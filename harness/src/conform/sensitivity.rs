@@ -122,7 +122,7 @@ pub fn check(request: &Request) -> Result<Vec<Row>> {
         rows.push(Row { fix, ..row(damage.id, damage.title, outcome, dir) });
     }
 
-    let _ = std::fs::remove_file(request.out.join(super::FOLDER).join("latest"));
+    results::run_dir::unlink_latest(&request.out.join(super::FOLDER));
     Ok(rows)
 }
 

@@ -44,6 +44,7 @@ mod false_passes;
 mod findings;
 mod first_screens;
 mod fixes;
+mod foreign_files;
 mod foreign_workloads;
 mod formats;
 mod full_disk;

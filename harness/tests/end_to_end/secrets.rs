@@ -1,6 +1,8 @@
 //! Plants a secret in each source, and searches every output. Skipped without the tracer.
 
-use results::exit_code::{VALID, VIOLATION};
+use std::io::Read as _;
+
+use results::exit_code::{HARNESS_FAILURE, USAGE, VALID, VIOLATION};
 
 use crate::fixes::shell;
 use crate::packs::{expect, project};
@@ -115,4 +117,87 @@ fn no_page_shows_a_secret_and_files_for_replays_say_that_they_do() {
     }
 
     shell(&scene, "grep -q variable-hush-42 small.toml; grep -q 'size = 7' small.issue.md");
+}
+
+/// The finding, a compressed file in the data directory, and a packed file have secrets.
+const CARELESS_START: &str = r#"#!/bin/sh
+echo "warning: $JOB_TOKEN $(cat "$1")" >&2
+echo "$DB_PASSWORD" | gzip >data/login.gz
+echo "CORRUPT login with $DB_PASSWORD" >&2
+exec "${0%/*}/shards"
+"#;
+
+#[test]
+#[ignore = "second tier"]
+fn a_masked_copy_has_no_secret_and_serves_replays_merges_and_later_nights() {
+    let Some(scene) = project() else { return };
+    scene.file("ci/system.toml", SYSTEM);
+    scene.file("ci/start", CARELESS_START);
+    scene.file("ci/db.conf", "masterauth config-hush\n");
+    scene.file("ci/api.token", "private-hush\n");
+    shell(&scene, "cc -o ci/shards shards.c -DFIXED");
+
+    let job = "JOB_TOKEN=job-hush WHITEWATER_PASS_ENV=JOB_TOKEN whitewater";
+    let soak = format!("{job} soak {FLAGS} --option pin_password=918273 --runs 1");
+    shell(&scene, "sed -i 's/word.default/pin_password.default = 1, &/' ci/system.toml");
+    expect(&scene, &format!("{soak} --shrink 3s --out soaks"), VIOLATION, "CORRUPT");
+
+    // Neither a missing secret nor a full disk leaves a copy.
+    let export = "export soaks --format masked --out soak.tar.gz";
+    expect(&scene, &format!("whitewater {export}"), USAGE, "without the variable JOB_TOKEN");
+    expect(
+        &scene,
+        &format!("(trap '' XFSZ; ulimit -f 20; {job} {export})"),
+        HARNESS_FAILURE,
+        "too large",
+    );
+    assert_eq!(shell(&scene, "ls -A | grep -e '^.tmp' -e tar.gz || true"), "");
+
+    expect(&scene, &format!("{job} {export}"), VALID, "omitted-files.txt");
+    shell(&scene, "grep -rq variable-hush-42 soaks; mv soaks local; tar -xzf soak.tar.gz");
+    for path in shell(&scene, "find soaks -type f").lines() {
+        let (file, mut bytes) = (std::fs::File::open(scene.path(path)).unwrap(), Vec::new());
+        cluster::system::image::decompressed(file).unwrap().read_to_end(&mut bytes).unwrap();
+        let text = String::from_utf8_lossy(&bytes);
+        let is_program = bytes.starts_with(b"\x7fELF");
+        assert!(is_program || !text.contains(MARK) && !text.contains("=918273"), "{path}");
+        assert!(!path.ends_with("plan.json") || !text.contains("918273"), "{path}");
+    }
+
+    let replay = "replay soaks/latest/failures/*/2* --trust-embedded --out replays";
+    let secrets = "DB_PASSWORD=variable-hush-42 SECRET_WORD=option-hush \
+        SECRET_ADMIN_TOKEN=named-hush SECRET_PIN_PASSWORD=918273";
+    for (command, code, text) in [
+        (format!("whitewater {replay}"), USAGE, "WHITEWATER_PASS_ENV=JOB_TOKEN"),
+        (format!("{job} {replay}"), USAGE, "set the variable DB_PASSWORD"),
+        (format!("{secrets} {job} {replay}"), VIOLATION, "identical"),
+        (format!("{job} run soaks/latest/cells/0.toml"), USAGE, "SECRET_WORD"),
+        (format!("{secrets} {job} run soaks/latest/cells/0.toml"), VIOLATION, "CORRUPT"),
+        ("whitewater check soaks/latest/failures/*/2*".to_owned(), VIOLATION, "CORRUPT"),
+        ("whitewater soak merge soaks --out merged".to_owned(), VIOLATION, "CORRUPT"),
+        (format!("{soak} --shrink 0s --out next --earlier soaks"), VIOLATION, "CORRUPT"),
+        ("grep status next/latest/summary.json".to_owned(), VALID, "recurring"),
+        (format!("rm ci/db.conf; {secrets} {job} {replay}"), VIOLATION, "identical"),
+        (
+            format!("rm -r cache; {secrets} {job} {replay}"),
+            USAGE,
+            "a checkout that has the same file",
+        ),
+    ] {
+        expect(&scene, &command, code, text);
+    }
+}
+
+#[test]
+fn the_ci_jobs_upload_only_masked_copies_and_allow_no_doubts() {
+    use cluster::system::kit::{GITHUB, GITLAB, nightly_length};
+
+    let other = include_str!("../../../docs/examples/github-pr.yml");
+    let jobs = GITHUB.iter().chain(GITLAB).filter(|(name, _)| name.ends_with(".yml"));
+    for job in jobs.map(|(_, text)| *text).chain([other]) {
+        assert!(job.contains("--format masked") && !job.contains("tar -c"), "{job}");
+        assert!(job.contains("--known known.toml") && !job.contains("--allow-doubts"), "{job}");
+        assert!(!job.contains("cron: \"0 ") && !job.contains("&& export"), "{job}");
+    }
+    assert_eq!([GITHUB, GITLAB].map(|it| nightly_length(it).unwrap().as_secs() / 60), [240, 120]);
 }

@@ -36,9 +36,10 @@ jobs:
       - if: github.event_name == 'pull_request'
         run: git worktree add --detach ../base HEAD^1
       - name: Test the change, or without a base the whole node
+        # A failure that only the change has shown fails the job, unless known.toml lists it.
         run: |
           if [ -f ../base/system.toml ]; then
-            exec whitewater soak --for 5m --system system.toml --base ../base/system.toml --allow-doubts
+            exec whitewater soak --for 5m --system system.toml --base ../base/system.toml --known known.toml
           fi
           whitewater conform system.toml
           whitewater run --system system.toml --mode lockstep --seed 1..101 --until violation
@@ -46,9 +47,9 @@ jobs:
         if: ${{ !cancelled() }}
         run: test ! -f results/soaks/latest/summary.md || cat results/soaks/latest/summary.md >> "$GITHUB_STEP_SUMMARY"
       - name: Archive the results
-        # upload-artifact rejects a file name with a colon, which a node may create.
+        # The copy lacks the secrets. It needs the variables that the runs had, so set those for the whole job.
         if: failure()
-        run: mkdir -p results && tar -czf results.tar.gz results
+        run: mkdir -p results && whitewater export results --format masked --out results.tar.gz
       - uses: actions/upload-artifact@v7
         if: failure()
         with:

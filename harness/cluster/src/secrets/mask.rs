@@ -23,6 +23,9 @@ use crate::words::without_numbers;
 /// Shorter values occur in any log.
 pub(super) const BYTES_MIN: usize = 6;
 
+/// Overwrites a secret in a file whose offsets must not change.
+pub const FILLER: u8 = b'*';
+
 /// A log's JSON, within a verdict's JSON, within HTML, is escaped three times.
 const ESCAPE_DEPTH: usize = 3;
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
@@ -31,8 +34,8 @@ const ELLIPSES: [&str; 3] = ["…", " …", "..."];
 const CUT_BYTES_MIN: usize = 12;
 const ENDS: &[u8] = b"\n\"'`]<";
 /// What may stand between a name and its value.
-const SEPARATORS: [&str; 12] =
-    [" ", r"\x09", "\t", "=", ":", ",", "\"", "'", "\\", ">", "&quot;", "&apos;"];
+const SEPARATORS: [&str; 13] =
+    [" ", "\n", r"\x09", "\t", "=", ":", ",", "\"", "'", "\\", ">", "&quot;", "&apos;"];
 
 /// The keys in whitewater's JSON whose values are its own words, except within evidence.
 const OWN_KEYS: [&str; 8] =
@@ -62,6 +65,14 @@ pub struct Mask {
     starts: FxHashSet<[u8; BYTES_MIN]>,
     /// The spellings that are masked only after a name, in order, by the name's spelling.
     named: BTreeMap<String, Vec<String>>,
+}
+
+/// What a record needs to stay readable when a secret is replaced.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Quoting {
+    None,
+    /// JSON or TOML: a secret that is a number must become a string.
+    Numbers,
 }
 
 /// The start of a text with which a spelling begins too.
@@ -110,6 +121,31 @@ impl Mask {
         report::masking::replaced(text, found, OMITTED)
     }
 
+    /// Masks every secret of a record, unlike [`Mask::json`], which spares whitewater's own words.
+    pub fn record(&self, text: &str, quoting: Quoting) -> String {
+        let (mut out, mut end) = (String::with_capacity(text.len()), 0);
+        for secret in self.find(text.as_bytes()) {
+            let is_bare = quoting == Quoting::Numbers && is_bare_number(text.as_bytes(), &secret);
+            let quote = if is_bare { "\"" } else { "" };
+            out.extend([&text[end..secret.start], quote, OMITTED, quote]);
+            end = secret.end;
+        }
+        out + &text[end..]
+    }
+
+    /// Like [`Mask::record`], but keeps every offset. Returns whether there was a secret.
+    pub fn overwrite(&self, bytes: &mut [u8], quoting: Quoting) -> bool {
+        let found = self.find(bytes);
+        for secret in &found {
+            let is_bare = quoting == Quoting::Numbers && is_bare_number(bytes, secret);
+            bytes[secret.clone()].fill(FILLER);
+            if is_bare {
+                (bytes[secret.start], bytes[secret.end - 1]) = (b'"', b'"');
+            }
+        }
+        !found.is_empty()
+    }
+
     pub fn html(&self, page: String) -> String {
         match self.is_empty() {
             true => page,
@@ -124,10 +160,13 @@ impl Mask {
             let ends = memmem::find_iter(text, name.as_bytes()).map(|at| at + name.len());
             found.extend(ends.filter_map(|at| value_after_name(values, text, at)));
         }
-        if !self.values.is_empty() {
-            found.extend(
-                (0..text.len()).filter_map(|at| Some(at..at + self.length_of(&text[at..])?)),
-            );
+        for start in &self.starts {
+            // Occurrences may overlap, which `find_iter` would skip.
+            let (finder, mut from) = (memmem::Finder::new(start), 0);
+            while let Some(at) = finder.find(&text[from..]).map(|it| from + it) {
+                found.extend(self.length_of(&text[at..]).map(|length| at..at + length));
+                from = at + 1;
+            }
         }
 
         found.retain(|it| !is_in_path(text, it));
@@ -144,8 +183,6 @@ impl Mask {
 
     /// The length of the secret with which a text begins.
     fn length_of(&self, text: &[u8]) -> Option<usize> {
-        self.starts.get(text.first_chunk::<BYTES_MIN>()?)?;
-
         let is_secret = |prefix: &Prefix| {
             let (value, after) = text.split_at(prefix.length);
             if prefix.is_whole {
@@ -165,6 +202,28 @@ impl Mask {
             .last()
             .map(|it| it.length)
     }
+}
+
+/// Whether a match is a number that follows its key in JSON or TOML, outside any string.
+fn is_bare_number(text: &[u8], found: &Range<usize>) -> bool {
+    let before = &text[..found.start];
+    let is_after_key = [&b"\":"[..], b"\": ", b" = "].iter().any(|it| before.ends_with(it));
+    if !is_after_key
+        || !text[found.clone()].iter().all(|it| it.is_ascii_digit() || b"-.".contains(it))
+    {
+        return false;
+    }
+
+    let line = before.rsplit(|it| *it == b'\n').next().unwrap_or_default();
+    let (mut is_in_string, mut bytes) = (false, line.iter());
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => is_in_string = !is_in_string,
+            _ => {}
+        }
+    }
+    !is_in_string
 }
 
 /// The contents of the strings in a JSON text, except field names and the values of [`OWN_KEYS`].

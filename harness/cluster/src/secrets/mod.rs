@@ -1,10 +1,12 @@
 //! Keeps passwords and tokens out of the pages that people pass on.
 //!
 //! A run's secrets are derived from its scenario and its input files, so no list of them is stored,
-//! and a later command finds the same ones. Records keep their values, because replays need them.
+//! and a later command finds the same ones. Local records keep their values, because replays need
+//! them. A masked copy of the records lacks them, and [`omitted`] puts them back.
 
 mod files;
 mod mask;
+pub mod omitted;
 mod rules;
 mod scan;
 pub mod seen;
@@ -17,14 +19,15 @@ use std::sync::{LazyLock, Mutex};
 
 use results::{RunDir, Settings};
 
-use crate::manifest::{Inputs, Manifest};
+use crate::host::environment;
+use crate::manifest::{Inputs, Manifest, OMITTED};
 use crate::system::env_file;
-pub use mask::Mask;
+pub use mask::{FILLER, Mask, Quoting};
 use scan::Scanner;
 
 const NAMES_SHOWN: usize = 8;
 
-/// The secrets in this process's environment, such as a CI job's token. Nodes may inherit and log them.
+/// The secrets in this process's environment, such as a CI job's token. A build may print them.
 static INHERITED: LazyLock<Vec<Secret>> = LazyLock::new(|| {
     let mut scanner = Scanner::default();
     for (name, value) in std::env::vars_os() {
@@ -54,8 +57,59 @@ pub struct SecretValue<'a> {
 impl Secrets {
     /// None are found if the manifest is unreadable.
     pub fn of_run(run: &RunDir) -> Secrets {
-        let of = |it: Manifest| Secrets::of(&it.scenario, it.internal.inputs.as_ref(), Some(run));
+        let of = |it: Manifest| {
+            let mut all = Secrets::of(&it.scenario, it.internal.inputs.as_ref(), Some(run));
+            all.extend(Secrets::of_variables(omitted::variables(&it)));
+            all
+        };
         Manifest::read(&run.manifest()).map(of).unwrap_or_default()
+    }
+
+    /// The files and variables that gave a run a secret, and that this process lacks.
+    pub fn missing_sources(run: &RunDir, manifest: &Manifest) -> BTreeSet<String> {
+        let inputs = manifest.internal.inputs.as_ref();
+        let defined = variables(inputs, &files::of(&manifest.scenario, inputs, Some(run)));
+        let of_inputs = inputs.into_iter().flat_map(|it| files::missing(it, &defined));
+
+        let unset = omitted::variables(manifest).filter(|it| std::env::var_os(it).is_none());
+        of_inputs.chain(unset.map(|it| format!("the variable {it}"))).collect()
+    }
+
+    /// Those of a scenario that has no run.
+    pub fn of_scenario(scenario: &Settings) -> Secrets {
+        Secrets::of(scenario, None, None)
+    }
+
+    /// The secrets in these variables of this process.
+    fn of_variables<'a>(names: impl IntoIterator<Item = &'a str>) -> Secrets {
+        let mut scanner = Scanner::default();
+        for name in names {
+            scanner.named(name, &std::env::var(name).unwrap_or_default());
+        }
+        Secrets(scanner.finish(""))
+    }
+
+    /// The variables of this process that give a run a secret, for its manifest. Their values are
+    /// stored nowhere, so only this tells a later command that it cannot mask them.
+    pub fn variables_of_run(inputs: &Inputs) -> impl Iterator<Item = (String, String)> {
+        let passed = environment::named().into_keys();
+        let passed = passed.filter(|it| !Secrets::of_variables([it.as_str()]).is_empty());
+
+        let is_secret = |(name, value): &(String, String)| {
+            let mut scanner = Scanner::default();
+            scanner.opaque(name, value);
+            !scanner.finish("").is_empty()
+        };
+        let of_compose = variables(Some(inputs), &[]).into_iter().filter(is_secret);
+        passed.chain(of_compose.map(|(name, _)| name)).map(|name| (name, OMITTED.to_owned()))
+    }
+
+    pub fn extend(&mut self, other: Secrets) {
+        self.0.extend(other.0);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// The values that a scenario itself holds, and that are secret by their name or their use.
@@ -75,6 +129,7 @@ impl Secrets {
         }
 
         let mut scanner = Scanner::default();
+        environment::named().iter().for_each(|(name, value)| scanner.named(name, value));
         for (name, value) in variables {
             scanner.opaque(&name, &value);
             scanner.define(name, value);

@@ -15,7 +15,7 @@ use super::Secret;
 use super::mask::BYTES_MIN;
 use super::rules::{self, is_name_char, is_path, is_secret_name, is_token};
 use crate::host::shell::SCHEMES;
-use crate::manifest::suggests_secret;
+use crate::manifest::{OMITTED, suggests_secret};
 use crate::system::{env_file, parse_yaml};
 
 /// An ambiguous name with more values is a column of data.
@@ -286,7 +286,7 @@ impl Scanner {
     }
 
     fn add_literal(&mut self, name: &str, value: &str) {
-        if !rules::is_setting(name, value) && !name.is_empty() {
+        if !rules::is_setting(name, value) && !name.is_empty() && value != OMITTED {
             // A Compose file doubles a dollar sign.
             let spellings = [value.to_owned(), value.replace("$$", "$")];
             self.found.entry(name.to_owned()).or_default().extend(spellings);

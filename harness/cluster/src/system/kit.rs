@@ -19,6 +19,14 @@ pub const GITHUB: &[File] = &[
 ];
 pub const GITLAB: &[File] =
     &[(".gitlab-ci.yml", include_str!("../../../../docs/examples/gitlab.yml")), INSTALLER];
+
+/// The `--for` of the nightly soak among these jobs.
+pub fn nightly_length(jobs: &[File]) -> Option<std::time::Duration> {
+    let mut lines = jobs.iter().flat_map(|(_, text)| text.lines());
+    let (_, flags) = lines.find(|it| it.contains("--earlier"))?.split_once("--for ")?;
+    flags.split(' ').next()?.parse().ok().map(|it: results::Span| it.0)
+}
+
 pub const INSTALLER: File =
     ("install-whitewater.sh", include_str!("../../../../docs/examples/install-whitewater.sh"));
 

@@ -33,7 +33,7 @@ use report::outline::{Outline, seconds};
 use results::evidence::Evidence;
 use results::marks::RunTimes;
 use results::timeline::Subject;
-use results::{Check, RunDir, RunVerdict, Settings};
+use results::{Check, RunDir, RunVerdict, Settings, derived};
 
 use script::{Case, Script};
 use trials::Trials;
@@ -43,6 +43,9 @@ pub const FILE_NAME: &str = "issue.md";
 
 /// The trigger of a failure that no fault precedes.
 pub const NO_FAULT: &str = "no fault";
+
+/// It also tells a page from a user's own file.
+const INTRODUCTION: &str = "The fault-injection tool whitewater found this.";
 
 const TITLE_CHARS: usize = 160;
 const LINE_CHARS: usize = 500;
@@ -54,7 +57,7 @@ const SEVERITIES: [&[&str]; 2] =
 
 /// Where the page of a shrunk scenario is written.
 pub fn beside(scenario: &Path) -> PathBuf {
-    scenario.with_extension(FILE_NAME)
+    derived::free_name(&scenario.with_extension(FILE_NAME), derived::marked(INTRODUCTION))
 }
 
 /// The part of the page that describes one run.
@@ -94,10 +97,8 @@ impl Issue {
         let context = damage::context(check, &headline);
         let title = format!("{}: {headline}{context}{after}", setup::product(run, &manifest));
 
-        let mut head = format!(
-            "# {}\n\nThe fault-injection tool whitewater found this. The steps below do not need it.\n",
-            escaped(&title)
-        );
+        let mut head =
+            format!("# {}\n\n{INTRODUCTION} The steps below do not need it.\n", escaped(&title));
         if check.outside_model {
             head += "\nThe steps include faults that the system does not claim to tolerate.\n";
         }

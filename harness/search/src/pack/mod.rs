@@ -8,8 +8,8 @@ mod write;
 
 use std::path::{Path, PathBuf};
 
-pub use read::{archive_of, is_archive, records_at, unpack};
-pub use write::{Scope, archive, keep};
+pub use read::{archive_of, has_own_content, is_archive, records_at, unpack};
+pub use write::{Scope, archive, is_spec, keep};
 
 pub const CONTENTS: &str = "packed";
 /// The directory in an archive.

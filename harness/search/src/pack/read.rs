@@ -23,6 +23,11 @@ const DIRECTORIES: [&str; 5] = ["/dev", "/etc", "/proc", "/sys", "/tmp"];
 
 /// Recognises an archive by its extension, or by the name of its first member.
 pub fn is_archive(path: &Path) -> bool {
+    path.is_file() && (path.extension().is_some_and(|it| it == "pack") || has_own_content(path))
+}
+
+/// Whether a regular file begins like an archive.
+pub fn has_own_content(path: &Path) -> bool {
     let begins_right = || {
         let mut head = Vec::new();
         image::decompressed(File::open(path)?)?.take(2048).read_to_end(&mut head)?;
@@ -31,8 +36,7 @@ pub fn is_archive(path: &Path) -> bool {
                 && memchr::memmem::find(&head, TOP.as_bytes()).is_some(),
         )
     };
-    path.is_file()
-        && (path.extension().is_some_and(|it| it == "pack") || begins_right().unwrap_or(false))
+    begins_right().unwrap_or(false)
 }
 
 /// The run directory of an archive, and any other path as it is. No program is unpacked or run.
@@ -112,14 +116,21 @@ pub fn unpack(mut listing: Listing, manifest: &Manifest, contents: &Path) -> Res
             tree.add(path, Node::Directory, 0o755, 0)?;
         }
         for (path, entry) in &pack.listing.files {
-            add(tree, path, entry, contents).with_context(|| format!("{path:?}"))?;
+            let in_checkout = path.strip_prefix(&pack.listing.directory).unwrap_or(path);
+            add(tree, path, entry, contents, in_checkout).with_context(|| format!("{path:?}"))?;
         }
         Ok(fs::write(tree.root.with_file_name(Unpacked::FILE), &json)?)
     })?;
     Ok(Unpacked { root, ..pack })
 }
 
-fn add(tree: &mut Tree, path: &Path, entry: &Entry, contents: &Path) -> Result<()> {
+fn add(
+    tree: &mut Tree,
+    path: &Path,
+    entry: &Entry,
+    contents: &Path,
+    in_checkout: &Path,
+) -> Result<()> {
     let (mode, size, (seconds, nanos), digest) = match entry {
         Entry::Directory => return tree.add(path, Node::Directory, 0o755, 0),
         Entry::Link(target) => return tree.add(path, Node::Symlink(target.clone()), 0, 0),
@@ -130,10 +141,7 @@ fn add(tree: &mut Tree, path: &Path, entry: &Entry, contents: &Path) -> Result<(
 
     // A file without content gets one block, because the tracer hides the times of one with none.
     let (mut data, length): (Box<dyn io::Read>, _) = match digest {
-        Some(digest) => {
-            let file = Some(contents.join(content_name(digest)?)).filter(|it| it.is_file());
-            (Box::new(zstd::Decoder::new(File::open(file.context("its copy is missing")?)?)?), size)
-        }
+        Some(digest) => (content(digest, contents, [in_checkout, path])?, size),
         None => (Box::new(io::repeat(0)), size.min(1)),
     };
     tree.add(path, Node::File(&mut data, size, vec![(0, length)]), mode, 0)
@@ -144,6 +152,19 @@ fn add(tree: &mut Tree, path: &Path, entry: &Entry, contents: &Path) -> Result<(
     futimens(File::open(&copy)?, &mtime, &mtime)?;
     ensure!(digest.is_none() || inputs::digest(&copy).as_deref() == digest, "its copy is damaged");
     Ok(())
+}
+
+/// A file's packed content. A masked copy lacks those with a secret, for which an equal local file serves.
+fn content(digest: &str, contents: &Path, local: [&Path; 2]) -> Result<Box<dyn io::Read>> {
+    let packed = contents.join(content_name(digest)?);
+    if packed.is_file() {
+        return Ok(Box::new(zstd::Decoder::new(File::open(packed)?)?));
+    }
+
+    let equal = local.into_iter().find(|it| inputs::digest(it).as_deref() == Some(digest));
+    let advice = "its copy is missing, perhaps because it holds a secret: run this in a checkout \
+        that has the same file, or pass --system";
+    Ok(Box::new(File::open(equal.context(advice)?)?))
 }
 
 /// The root of the cache's entry for a digest. A new one is filled under a lock, and then renamed.

@@ -83,9 +83,6 @@ pub fn archive(run: &RunDir, out: &mut dyn Write) -> Result<Listing> {
         let (name, file) = (path.strip_prefix(run.path())?, path.symlink_metadata()?);
         let last =
             PathBuf::from(name.to_string_lossy().rsplit(['/', '%']).next().unwrap_or_default());
-        // Each run writes these again, and they may hold the values of a `.env` file.
-        let is_spec = last.ends_with(runner::SPEC)
-            || name.ends_with(Path::new(supervisor::DIRECTORY).join(supervisor::SPEC));
         let is_record = name != Listing::PACKED && !name.to_string_lossy().starts_with('.');
         let may_be_secret = || {
             let is_nested = name != last;
@@ -96,7 +93,7 @@ pub fn archive(run: &RunDir, out: &mut dyn Write) -> Result<Listing> {
 
         if file.is_dir() {
             pending.extend(children(&path).with_context(|| format!("cannot read {path:?}"))?);
-        } else if !file.is_file() || is_spec || !is_record {
+        } else if !file.is_file() || is_spec(name) || !is_record {
             continue;
         } else if may_be_secret() {
             listing.files.insert(path, Entry::Omitted(SECRET_OUTPUT.into()));
@@ -107,6 +104,13 @@ pub fn archive(run: &RunDir, out: &mut dyn Write) -> Result<Listing> {
 
     tar.into_inner()?.finish()?;
     Ok(listing)
+}
+
+/// Whether a file of a run is a helper's spec. Each run writes those again, and they may hold the
+/// values of a `.env` file.
+pub fn is_spec(name: &Path) -> bool {
+    name.ends_with(runner::SPEC)
+        || name.ends_with(Path::new(supervisor::DIRECTORY).join(supervisor::SPEC))
 }
 
 fn listing(run: &RunDir, scope: Scope) -> Result<Listing> {

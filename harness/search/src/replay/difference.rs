@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use cluster::manifest::Manifest;
+use cluster::secrets::FILLER;
 use results::{Error, RunDir, compressed};
 use serde_json::Value as Json;
 
@@ -119,9 +120,18 @@ fn difference(
     Some(Difference { of, file, line, time, recorded, now })
 }
 
-/// Whether two lines are equal, apart from white space, escapes and the order of keys.
-fn is_same(one: &str, other: &str) -> bool {
-    one == other || one.parse::<Json>().is_ok_and(|one| other.parse().ok() == Some(one))
+/// Whether two lines are equal, apart from white space, escapes and the order of keys, and
+/// from the secrets that a masked copy has overwritten.
+fn is_same(recorded: &str, now: &str) -> bool {
+    let is_masked = || {
+        let mut pairs = recorded.bytes().zip(now.bytes());
+        let is_covered = |(then, now)| then == now || [FILLER, b'"'].contains(&then);
+        recorded.len() == now.len()
+            && recorded.contains(char::from(FILLER))
+            && pairs.all(is_covered)
+    };
+    let has_same_meaning = || recorded.parse::<Json>().is_ok_and(|it| now.parse().ok() == Some(it));
+    recorded == now || is_masked() || has_same_meaning()
 }
 
 fn time_of(line: &str) -> Option<u64> {

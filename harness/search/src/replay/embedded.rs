@@ -8,6 +8,7 @@
 use std::path::{Component, Path, PathBuf};
 use std::{fs, io};
 
+use cluster::manifest::OMITTED;
 use cluster::system::cache;
 
 use crate::run::inputs::{self, Bundle, FILE_BYTES_MAX, FILES_MAX, Input};
@@ -46,7 +47,11 @@ fn read(file: &Input, copies: &Path) -> Result<Vec<u8>, &'static str> {
     }
     let bytes = fs::read(path).map_err(|_| "cannot be read")?;
     let is_intact = file.digest.as_deref() == Some(blake3::hash(&bytes).to_hex().as_str());
-    is_intact.then_some(bytes).ok_or("does not match its digest")
+    match memchr::memmem::find(&bytes, OMITTED.as_bytes()) {
+        _ if is_intact => Ok(bytes),
+        Some(_) => Err("is masked: run this in a checkout that has the original, or pass --system"),
+        None => Err("does not match its digest"),
+    }
 }
 
 fn write(root: &Path, files: &[(&Input, Vec<u8>)]) -> io::Result<PathBuf> {

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use cluster::manifest::Manifest;
 use cluster::programs::OwnWorkload;
+use cluster::secrets::omitted;
 use cluster::system::{
     Unpacked, built_in_names, cache, maelstrom, originals, split_version, without_version,
 };
@@ -20,9 +21,22 @@ use crate::frontend::{Frontend, usage};
 use crate::run::inputs::{self, Bundle, Input};
 use crate::run::{Prepared, Provenance, UsageError, make_absolute};
 
-/// The recorded scenario with local paths, the recorded version and the user's overrides.
-/// Nothing is executed.
+/// The recorded scenario with local paths, the recorded version, the user's overrides and the
+/// secrets that the run lacks. Nothing is executed.
 pub fn locate(
+    run: &RunDir,
+    manifest: &Manifest,
+    system: Option<&str>,
+    overrides: &Overrides,
+    frontend: &dyn Frontend,
+) -> Result<Settings, UsageError> {
+    let mut scenario = with_local_paths(run, manifest, system, overrides, frontend)?;
+    omitted::supply(&mut scenario);
+    omitted::check_inherited(manifest, &scenario).map_err(usage)?;
+    Ok(scenario)
+}
+
+fn with_local_paths(
     run: &RunDir,
     manifest: &Manifest,
     system: Option<&str>,

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use cluster::nemesis::schedule::confirmation;
+use cluster::secrets::omitted;
 use cluster::system::test_commands::{self, TestCommands};
 use cluster::system::{Backend, System, api, spread_rate};
 use results::scenario::{Mode, Overrides};
@@ -329,7 +330,8 @@ fn resolve_with(
         }
     }
     make_absolute(&mut set.binary, &mut set.upgrade_to);
-    let (given, settings) = (set.keys(), set.resolve()?);
+    let (given, mut settings) = (set.keys(), set.resolve()?);
+    omitted::supply(&mut settings);
     let of_mode = differing_keys(&Settings::default(), &Settings::of_mode(settings.mode));
     origins.extend(of_mode.filter(|it| !given.contains(&it.as_str())).map(|it| (it, "the mode")));
 
@@ -360,6 +362,7 @@ pub fn resolve_standalone(scenario: PartialSettings) -> Result<Settings, Error> 
     make_absolute(&mut scenario.binary, &mut scenario.upgrade_to);
     let mut resolved = scenario.resolve()?;
     gst.map_or(Ok(()), |gst| gst.apply(&mut resolved))?;
+    omitted::supply(&mut resolved);
     Ok(resolved)
 }
 

@@ -55,6 +55,7 @@ impl Prepared {
     pub fn new_watched(scenario: Settings, watch: Watch) -> Result<Prepared, SetupError> {
         cluster::secrets::seen::add(&scenario, None, None);
 
+        cluster::secrets::omitted::check(&scenario).map_err(UsageError)?;
         super::recorded::check_pack(&scenario)?;
 
         // Most mistakes are reported before the build, which may take minutes.

@@ -71,6 +71,13 @@ impl Prepared {
         })
     }
 
+    /// The variables that affect a run, for its manifest.
+    fn environment(&self) -> BTreeMap<String, String> {
+        let mut all = machine::environment();
+        all.extend(cluster::secrets::Secrets::variables_of_run(&self.snapshot().inputs));
+        all
+    }
+
     /// A user's own binary may need the user's environment.
     pub(super) fn portable(&self) -> Option<Portable> {
         let is_own = self.binary().is_some() || self.built.system.commands.is_some();
@@ -184,7 +191,7 @@ impl Prepared {
             },
             binaries: self.program_digests(),
             argv: std::env::args().collect(),
-            environment: machine::environment(),
+            environment: self.environment(),
             machine: machine::describe(),
             outside_model: self.faults.outside.clone(),
             twins: byzantine.pairs(),

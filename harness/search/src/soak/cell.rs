@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use cluster::secrets::{Quoting, seen};
 use cluster::system::{System, built_in_names, split_version};
 use results::{PartialSettings, Settings};
 use serde::{Deserialize, Serialize};
@@ -82,11 +83,13 @@ impl PartialEq for Cell {
 }
 
 impl Cell {
-    /// The keys in which the two scenarios differ, except `binary` and the spelling of paths.
+    /// The keys in which the two scenarios differ, except `binary`, secrets and the spelling of paths.
     pub fn differences(&self, other: &Cell) -> BTreeSet<String> {
+        [self, other].iter().for_each(|it| seen::add(&it.scenario, None, None));
+
         // A stored scenario has its newer keys among the options, with the prefix `@`.
         let fields = |cell: &Cell| {
-            let mut all = json!(cell.scenario);
+            let mut all = without_secrets(json!(cell.scenario));
             let options = all["options"].take();
             let all = [all, options].into_iter().flat_map(|it| it.as_object().cloned()).flatten();
             BTreeSet::from_iter(all.map(|(key, value)| (key.replace('@', ""), value.to_string())))
@@ -119,8 +122,9 @@ impl Cell {
 
     /// The settings that end the comparison with an earlier cell. Heuristics that whitewater chose do not.
     pub fn changes_since(&self, earlier: &Cell) -> BTreeSet<String> {
-        let [own, its] = [self, earlier].map(|it| it.given.as_ref().map(Given::pathless));
         let mut keys = self.differences(earlier);
+        let given = |it: &Given| without_secrets(json!(it.pathless()));
+        let [own, its] = [self, earlier].map(|it| it.given.as_ref().map(given));
         if own.is_some() && own == its {
             keys.remove("heuristics");
         }
@@ -135,7 +139,10 @@ impl Cell {
         };
 
         differences.iter().map(String::as_str).all(|key| match &earlier.given {
-            Some(then) => then.keys == now.keys && !["mode", "nodes", "workload"].contains(&key),
+            Some(then) => {
+                without_secrets(then.keys.clone()) == without_secrets(now.keys.clone())
+                    && !["mode", "nodes", "workload"].contains(&key)
+            }
             None => MOVED_DEFAULTS.contains(&key) && now.keys.get(key).is_none(),
         })
     }
@@ -149,6 +156,12 @@ impl Cell {
             None => self.inherits(earlier) && self.differences(earlier).iter().all(is_default),
         }
     }
+}
+
+/// The earlier soak may be a masked copy.
+fn without_secrets(value: Json) -> Json {
+    serde_json::from_str(&seen::mask().record(&value.to_string(), Quoting::Numbers))
+        .unwrap_or(value)
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 use cluster::secrets::seen;
 use results::run_dir::link_latest;
-use results::{Error, RunDir, RunId, write_atomically};
+use results::{Error, RunDir, RunId, derived, write_atomically};
 
 use super::plan::Plan;
 use super::reports::summary::{State, Summary, scenario_of};
@@ -52,14 +52,12 @@ pub fn located(summary: Summary, folder: &Path) -> Summary {
     // The folder of a merge may hold the user's files.
     let is_merge = summary.state == State::Merged;
     let ours = is_merge.then(|| Reported::read(folder)?.known_file).flatten();
-    let is_free = |name: &PathBuf| match folder.join(name).canonicalize() {
-        Err(_) => true,
-        Ok(path) => {
-            Some(path) != summary.known_source && (!is_merge || Some(name) == ours.as_ref())
-        }
+    let is_ours = |path: &Path| {
+        let is_source = path.canonicalize().ok() == summary.known_source;
+        !is_source && (!is_merge || ours.as_ref().is_some_and(|it| path.ends_with(it)))
     };
-    let numbered = (2..).map(|it| format!("known.{it}.toml").into());
-    let name = [PathBuf::from("known.toml")].into_iter().chain(numbered).find(is_free);
+    let name =
+        derived::free_name(&folder.join("known.toml"), is_ours).file_name().map(PathBuf::from);
 
     let known_file = name.filter(|_| summary.known_text.is_some());
     Summary { table: table::rows(&summary, folder), known_file, ..summary }
@@ -102,14 +100,29 @@ pub fn write_reports(folder: &Path, summary: &Summary) -> Result<(), Error> {
     write_atomically(&folder.join("summary.json"), summary.to_json().as_bytes())
 }
 
-/// Removes the `latest` link, so that a soak that dies during its build does not show its
-/// predecessor's result.
-pub fn unlink_latest(out: &Path) {
-    let latest = out.join("latest");
-    if latest.is_symlink() {
-        // An unwritable directory is reported when the soak's folder is created.
-        let _ = fs::remove_file(latest);
+/// Checks that a merge into `folder` replaces none of the user's files.
+///
+/// # Errors
+/// [`Error::Io`] names the first such file.
+pub fn claim(folder: &Path, cells: usize, summary: &Summary) -> Result<(), Error> {
+    let reports = [
+        ("summary.md", "# whitewater soak: "),
+        ("junit.xml", "<testsuites name=\"whitewater\""),
+        (report::code_coverage::FILE_NAME, report::MARK),
+    ];
+    let cells = (0..cells).map(|at| PathBuf::from(scenario_of(at)));
+    let branches = summary.examples().into_iter().filter(|it| it.branch.is_some());
+    let scenarios =
+        cells.chain(branches.filter_map(|it| Some(PathBuf::from(it.scenario.as_ref()?))));
+    let files = reports.map(|(name, mark)| (PathBuf::from(name), mark)).into_iter();
+    for (name, mark) in files.chain(scenarios.map(|it| (it, " of a soak: "))) {
+        derived::claim(&folder.join(name), derived::marked(mark))?;
     }
+
+    // A tracefile has no mark, but the page of its report is written beside it.
+    let has_page = folder.join(report::code_coverage::FILE_NAME).exists();
+    derived::claim(&folder.join(code_coverage::LCOV_FILE), |_| has_page)?;
+    derived::claim(&folder.join("summary.json"), |_| Reported::read(folder).is_some())
 }
 
 /// Writes the reports of a soak that could not start. Its folder has no plan, so it is never

@@ -19,6 +19,8 @@ pub enum Format {
     Issue,
     /// An archive with the run and the programs and files that it used, to replay on another machine.
     Pack,
+    /// A .tar.gz of directories of runs and soaks without their secrets, for a CI job to upload.
+    Masked,
 }
 
 /// The tracefile of a run.

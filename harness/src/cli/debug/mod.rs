@@ -59,9 +59,9 @@ pub struct Arguments {
     /// Print the node's process id for another debugger, and wait for Ctrl-C.
     #[arg(long, group = "tool")]
     pid: bool,
-    /// Write a core dump of the node; needs gdb.
-    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "core")]
-    core: Option<PathBuf>,
+    /// Write a core dump of the node; needs gdb [default: core, or core.N if that exists].
+    #[arg(long, value_name = "FILE")]
+    core: Option<Option<PathBuf>>,
     /// Print the node's syscalls in this interval. --at defaults to its end.
     #[arg(long, value_name = "FROM..TO", value_parser = interval)]
     syscalls: Option<Range<u64>>,
@@ -77,6 +77,12 @@ pub struct Arguments {
 }
 
 impl Arguments {
+    /// Nothing in a core dump shows who wrote it, so the default name replaces none.
+    fn core_file(&self) -> Option<PathBuf> {
+        let default = || results::derived::free_name("core".as_ref(), |_| false);
+        self.core.clone().map(|named| named.unwrap_or_else(default))
+    }
+
     fn uses_gdb(&self) -> bool {
         self.gdb || !self.ex.is_empty()
     }
@@ -282,7 +288,7 @@ fn check(arguments: &Arguments) -> Result<(), UsageError> {
     if arguments.syscalls.is_some() || arguments.before.is_some() {
         tracer::check_architecture().map_err(usage)?;
     }
-    for (flag, file) in [("--core", &arguments.core), ("--listen", &arguments.listen)] {
+    for (flag, file) in [("--core", &arguments.core_file()), ("--listen", &arguments.listen)] {
         let Some(file) = file else { continue };
         let file = std::path::absolute(file).map_err(usage)?;
         if (file.exists() && !file.is_file()) || !file.parent().is_some_and(|it| it.is_dir()) {
@@ -386,7 +392,7 @@ fn inspect(
     report["pid"] = json!(pid);
     report["pids"] = json!(frozen.node.processes);
 
-    if let (Some(pid), Some(path)) = (pid, &arguments.core) {
+    if let (Some(pid), Some(path)) = (pid, &arguments.core_file()) {
         tools::core(frozen, pid, path)
             .with_context(|| format!("cannot write {}", path.display()))?;
         let executable = tools::executable(pid);

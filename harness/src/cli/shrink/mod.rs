@@ -19,7 +19,7 @@ use cluster::host::scratch::Scratch;
 use cluster::words::shown;
 use judge::signature::Signature;
 use results::scenario::{Mark, Seeds};
-use results::{Settings, Span};
+use results::{Settings, Span, derived};
 use search::frontend::{Frontend as _, usage};
 use search::launcher::Launcher;
 use search::replay::{extracted, filled_in, locate, restore_host};
@@ -237,7 +237,8 @@ fn shrink(
 fn keep_earlier(out: &Path) -> anyhow::Result<Option<PathBuf>> {
     let mut names =
         (1..u32::MAX).map(|number| PathBuf::from(format!("{}.~{number}~", out.display())));
-    let Some(copy) = names.find(|it| !it.exists()).filter(|_| out.is_file()) else {
+    let Some(copy) = names.find(|it| derived::is_free(it, |_| false)).filter(|_| out.is_file())
+    else {
         return Ok(None);
     };
     results::write_atomically(&copy, &std::fs::read(out)?)?;
@@ -246,9 +247,10 @@ fn keep_earlier(out: &Path) -> anyhow::Result<Option<PathBuf>> {
 
 /// The default of `--out`.
 fn default_out(target: &Path) -> PathBuf {
-    if target.is_dir() {
-        return target.join("shrunk.toml");
-    }
-    let stem = target.file_stem().map(|stem| stem.to_string_lossy().into_owned());
-    target.with_file_name(format!("{}-shrunk.toml", stem.unwrap_or_default()))
+    let stem = target.file_stem().unwrap_or_default().to_string_lossy();
+    let usual = match target.is_dir() {
+        true => target.join("shrunk.toml"),
+        false => target.with_file_name(format!("{stem}-shrunk.toml")),
+    };
+    derived::free_name(&usual, derived::marked("# Violates "))
 }

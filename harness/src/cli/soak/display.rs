@@ -147,7 +147,7 @@ pub fn print(summary: &Summary, folder: &Path, format: Format) {
     if let Some(names) = cluster::secrets::seen::all().names() {
         output::print_note(&format!(
             "the reports omit the values of {names}. The soak's scenarios, JSON files and kept \
-             runs hold them for replays: review those before you upload the directory"
+             runs hold them for replays: upload only the copy that `export --format masked` writes"
         ));
     }
 }

@@ -10,7 +10,7 @@ use results::exit_code;
 use search::frontend::usage;
 use search::soak::merge::{Merged, find, merge};
 use search::soak::reports::summary::{Problem, State, Summary};
-use search::soak::reports::{Reported, located, write_reports, write_scenarios};
+use search::soak::reports::{Reported, claim, located, write_reports, write_scenarios};
 use search::soak::schedule::guides::Guides;
 
 use super::super::{Format, help, output};
@@ -46,7 +46,9 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
             if Reported::read(&arguments.out).is_some_and(|earlier| earlier.state == "merged") {
                 let now = machine::unix_ns() / 1_000_000;
                 let summary = Summary::not_started(&why, State::Merged, now, criteria);
-                if let Err(error) = write_reports(&arguments.out, &summary) {
+                let written = claim(&arguments.out, 0, &summary)
+                    .and_then(|()| write_reports(&arguments.out, &summary));
+                if let Err(error) = written {
                     output::print_note(&storage::explain(&error));
                 }
             }
@@ -63,6 +65,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     if let Some(text) = missing {
         summary = summary.ended_by(&Problem { exit_code: exit_code::UNKNOWN, text });
     }
+    claim(&arguments.out, plan.cells.len(), &summary).map_err(usage)?;
     let written = write_scenarios(&arguments.out, &plan)
         .and_then(|()| write_reports(&arguments.out, &summary));
     if let Err(error) = written {

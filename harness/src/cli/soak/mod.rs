@@ -148,7 +148,14 @@ struct CriteriaFlags {
 
 impl CriteriaFlags {
     fn known(&self) -> Result<Known, String> {
-        let known = search::known_file::read(self.known.as_deref())?;
+        // A CI job names the file before a project has any. Without it, nothing is accepted.
+        let path = self.known.as_deref().filter(|it| !matches!(it.try_exists(), Ok(false)));
+        if let (Some(named), None) = (&self.known, path) {
+            let named = results::shown(named);
+            super::output::print_note(&format!("{named} does not exist, so it accepts no failure"));
+        }
+
+        let known = search::known_file::read(path)?;
         Ok(Known { ignores_bugs: self.no_known_bugs, ..known })
     }
 
@@ -190,7 +197,8 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     }
     // The file may be that of the latest soak.
     let known = arguments.criteria.known();
-    reports::unlink_latest(&arguments.out);
+    // A soak that dies during its build must not show its predecessor's result.
+    results::run_dir::unlink_latest(&arguments.out);
     match known.and_then(|known| prepare(arguments, known)) {
         Ok(soak) => soak.run(
             runtime()?.handle(),
@@ -204,7 +212,9 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         ),
         Err(why) => {
             let (now, criteria) = (machine::unix_ns() / 1_000_000, arguments.criteria.criteria());
-            let summary = Summary::not_started(&why, State::Stopped, now, criteria);
+            // Without a plan, a masked copy could not tell which secrets this quotes.
+            let masked = cluster::secrets::seen::masked(&why);
+            let summary = Summary::not_started(&masked, State::Stopped, now, criteria);
             let random = machine::entropy() as u32;
             if let Err(error) = reports::write_not_started(&arguments.out, random, &summary) {
                 output::print_note(&storage::explain(&error));

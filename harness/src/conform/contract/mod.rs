@@ -124,6 +124,6 @@ pub fn check(request: &Request, only: Option<&str>) -> Result<Vec<Row>> {
             let _ = std::fs::remove_dir_all(dir);
         }
     }
-    let _ = std::fs::remove_file(request.out.join(super::FOLDER).join("latest"));
+    results::run_dir::unlink_latest(&request.out.join(super::FOLDER));
     Ok(rows)
 }

@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use cluster::host::shell::{SCHEMES, with_header_values};
 use cluster::manifest::OMITTED;
+use cluster::secrets::omitted::variable_for;
 use cluster::secrets::{SecretValue, Secrets};
 
 /// Replaces these ranges, which are in order, by the values of variables.
@@ -52,11 +53,6 @@ pub fn with_variable(code: &str, text: &str, name: &str) -> String {
     };
     let found = code.match_indices(text).map(|(at, _)| at..at + text.len());
     spliced(code, found.filter(is_whole).map(|it| (it, name.to_owned())))
-}
-
-fn variable_for(name: &str) -> String {
-    let words = name.split(|it: char| !it.is_ascii_alphanumeric()).filter(|it| !it.is_empty());
-    format!("SECRET_{}", Vec::from_iter(words).join("_").to_uppercase())
 }
 
 /// The code without secrets, and the variables that must supply them, with their values if known.

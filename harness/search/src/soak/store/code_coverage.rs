@@ -16,7 +16,7 @@ use crate::soak::plan::Plan;
 use crate::soak::tally::Tally;
 
 /// The tracefile for genhtml and other tools.
-const LCOV_FILE: &str = "coverage.lcov";
+pub const LCOV_FILE: &str = "coverage.lcov";
 
 /// The caveat for a file that cannot be read.
 pub fn caveat(error: &Error) -> String {
