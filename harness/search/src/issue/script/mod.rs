@@ -2,10 +2,12 @@
 //!
 //! The script has no checker. It claims a reproduction only if it sees the recorded crash, two
 //! states that stay different, a lasting outage, or the recorded replies to every write and every
-//! cited read. It passes only after its [`confirmation`].
+//! cited read. It passes only after its [`confirmation`], with replies that are known to be allowed
+//! (see [`registers`]), and if each error and exit that it saw has an excuse.
 
 pub mod confirmation;
 mod faults;
+mod registers;
 mod requests;
 mod servers;
 mod sql;
@@ -21,8 +23,8 @@ use cluster::system::api::{self, Api, FIRST_FENCE, Save};
 use cluster::words::{plural, truncate};
 use judge::finding::Finding;
 use judge::{LIVENESS, REPLICAS};
-use results::RunDir;
 use results::timeline::{Op, Subject};
+use results::{RunDir, derived};
 use serde_json::json;
 
 use super::shell::{Client, NODE_VARIABLES};
@@ -32,6 +34,7 @@ use crate::frontend::Frontend;
 use crate::run::Provenance;
 use confirmation::{Confirmation, TRIES};
 use faults::Nemesis;
+use registers::Registers;
 use requests::{Request, Requests, Role, Symptom, assignment, steps_of};
 use servers::Cluster;
 
@@ -112,6 +115,7 @@ impl Script {
             code: crash.map(|it| it + "\n").unwrap_or_default(),
             endings: BTreeMap::new(),
             mask: case.secrets.mask(),
+            registers: Registers::new(case.manifest.scenario.init.as_deref()),
             commands: 0,
             has_concurrency: false,
             sql_probe: None,
@@ -165,19 +169,15 @@ impl Script {
         ))
     }
 
-    /// Writes the script beside a page, unless another kind of file has its name.
+    /// Writes the script beside a page, or removes an earlier one if there is none.
     ///
     /// # Errors
     /// It cannot be written.
     pub fn write_beside(&self, page: &Path) -> Result<Option<PathBuf>, results::Error> {
         use std::os::unix::fs::PermissionsExt as _;
 
-        let (path, mark) = (page.with_extension("sh"), USAGE.split(',').next().unwrap_or(USAGE));
-        let is_foreign =
-            path.exists() && !std::fs::read_to_string(&path).is_ok_and(|it| it.contains(mark));
-        if is_foreign || path == page {
-            return Ok(None);
-        }
+        let mark = USAGE.split(',').next().unwrap_or(USAGE);
+        let path = derived::free_name(&page.with_extension("sh"), derived::marked(mark));
         let Some(text) = self.text() else {
             let _ = std::fs::remove_file(&path);
             return Ok(None);
@@ -237,6 +237,7 @@ struct Writer<'a> {
     cluster: Cluster,
     mask: Mask,
     nemesis: Nemesis,
+    registers: Registers,
     code: String,
     /// The code that ends each stream and each request in the background, by its time and step.
     endings: BTreeMap<(u64, usize), String>,
@@ -274,6 +275,7 @@ impl Writer<'_> {
         let settings =
             [("should", *expected), ("finding", &reason), ("patience", &patience.to_string())];
         self.code.extend(settings.map(|(name, value)| assignment(name, &self.shown(value)) + "\n"));
+        self.code += &format!("alarms=({})\n", words(manifest.alarms.iter().map(String::as_str)));
         self.code.extend(tool.unavailable.iter().map(|it| assignment("unavailable", it) + "\n"));
         self.code.extend(tool.ok.iter().map(|it| assignment("ok", it) + "\n"));
         self.code.extend(tool.facts.iter().map(|it| function("facts", it)));
@@ -302,6 +304,7 @@ impl Writer<'_> {
         }
         if self.cluster.has_further_processes() {
             self.lose("watching the further processes of a node for exits");
+            self.code += "doubt 'the further processes of a node were not watched'\n";
         } else if self.requests.client.is_some_and(|it| it.get(&["processes"]).is_some()) {
             // Earlier versions did not record their commands.
             self.lose("the further processes of a node");
@@ -388,6 +391,12 @@ impl Writer<'_> {
         let Some(mut request) = request else { return };
         let is_operator = matches!(&step.act, Act::Call(call) if call.is_operator);
         self.commands += usize::from(request.line.is_some() && !is_operator);
+        if let (Act::Operation(op), Some(_)) = (&step.act, &request.line)
+            && let Some(register) =
+                self.registers.add([&op.invoked, &op.completed], number, step.time, request.until)
+        {
+            request.settings += &assignment("register", &register.to_string());
+        }
 
         if let Some(line) = request.line.as_ref().and_then(|it| it.strip_suffix(" &")) {
             self.code += &format!("{}open_stream {number}\n", function("request", line));
@@ -497,7 +506,12 @@ impl Writer<'_> {
 
     fn finish(mut self) -> Script {
         let Case { run, manifest, title, secrets, .. } = self.case;
-        let mut steps = std::mem::take(&mut self.code);
+        let allowed = self.registers.code();
+        let mut steps = std::mem::take(&mut self.code)
+            + "\n"
+            + allowed
+                .as_deref()
+                .unwrap_or("doubt 'it has too many requests to judge their replies'\n");
         for name in NODE_VARIABLES {
             steps = variables::with_variable(&steps, &format!("{{{{{name}}}}}"), name);
         }
@@ -524,6 +538,9 @@ impl Writer<'_> {
         );
         notes.extend((!self.can_tell).then(|| {
             "No reply or exit shows this failure, so the script only takes the steps.".into()
+        }));
+        notes.extend(allowed.is_none().then(|| {
+            "It has too many requests to judge their replies, so it never exits with 0. Shrink the run.".into()
         }));
         notes.extend(self.has_concurrency.then(|| {
             "Some requests overlapped. Each try sends them in sequence, and then anew with that overlap.".into()

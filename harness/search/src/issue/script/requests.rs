@@ -197,7 +197,9 @@ impl Requests<'_> {
         let until = op.completed["time"].as_u64().unwrap_or(u64::MAX);
         // A command that crashes its node is recorded as refused by the others.
         let recorded = if is_ok { reply } else { format!("{FAILED}no reply") };
-        Some(Request { recorded, until, ..self.of_text(command, role, &node) })
+        // The workload sends commands that a correct server rejects.
+        let settings = "may_refuse=1 ".to_owned();
+        Some(Request { recorded, until, settings, ..self.of_text(command, role, &node) })
     }
 
     /// An operation of `[client.http]` or `[client.command]`.
@@ -226,7 +228,7 @@ impl Requests<'_> {
         };
         if !op.is_read() {
             request.settings = request.settings.replace("missing=", "absent=");
-        } else if request.role == Role::Evidence {
+        } else {
             request.settings += &self.decoder(&path, is_http).unwrap_or_default();
             request.filter =
                 format!(" values {}", words(self.values_of(op).iter().map(String::as_str)));
@@ -302,7 +304,8 @@ impl Requests<'_> {
     pub fn await_fence(&self, fence: u64, role: Role, node: &str) -> Option<Request> {
         let shown = fill(r"{value}|\Q{value.base64}\E", &json!({ "value": fence }));
         let read = self.client?.get(&["api", FENCE, "read"])?.as_str()?;
-        let settings = format!("pinned=1 {}", assignment("ok", &shown));
+        // A refusal shows no fence.
+        let settings = format!("pinned=1 refused= {}", assignment("ok", &shown));
         Some(Request { settings, recorded: fence.to_string(), ..self.of_text(read, role, node) })
     }
 }
@@ -323,7 +326,9 @@ mod tests {
         let (functions, _) = include_str!("runtime.sh").split_once("# All processes").unwrap();
         let setup =
             "patience=-1 is_confirmed=1 nodes=(n1) refused=mismatch; touch \"$work/served\"";
-        let script = format!("{functions}{setup}\nrequest() {{ {command}; }}\n{step}\nconclude");
+        let sql = include_str!("sql.sh");
+        let script =
+            format!("{sql}{functions}{setup}\nrequest() {{ {command}; }}\n{step}\nconclude");
 
         let (work, mut bash) = (tempfile::tempdir().unwrap(), std::process::Command::new("bash"));
         bash.args(["-c", &script]).env("work", work.path()).output().unwrap().status.code()
@@ -331,8 +336,10 @@ mod tests {
 
     #[test]
     fn an_unexpected_error_is_neither_a_reproduction_nor_a_pass() {
-        let (lost, refused) =
-            ("send evidence n1 null values 8", "send evidence n1 'FAILED: rpc: compacted'");
+        let (lost, refused) = (
+            "register=0 send evidence n1 null values 7 8; allow 0 =8",
+            "send evidence n1 'FAILED: rpc: compacted'",
+        );
         for (command, step, code) in [
             ("echo '(nil)'", lost, 1),
             ("echo 8", lost, 0),
@@ -350,5 +357,67 @@ mod tests {
         ] {
             assert_eq!(verdict(command, step), Some(code), "{command}: {step}");
         }
+    }
+
+    #[test]
+    fn another_reply_passes_only_if_it_is_known_to_be_allowed() {
+        let stale = "register=0 send evidence n1 7 values 7 8; allow 0 =8";
+        let sql = |reply: &str, status: u8| {
+            format!(
+                "sql_receive() {{ reply='{reply}'; return {status}; }}; sql_expect evidence T1 7"
+            )
+        };
+        for (command, step, code) in [
+            ("echo 8", stale, 0),
+            ("echo '(nil)'", stale, 3),
+            ("echo 7", "register=0 send outage n1 '' values 7 8; allow 0 =8", 3),
+            ("echo 8", "send evidence n1 7 cat", 3),
+            (":", &sql("ERROR:  40001: could not serialize", 1), 0),
+            (":", &sql("9", 0), 3),
+            ("echo 'curl: (52) Empty reply'; false", "may_refuse=1; read_field n1 '' .", 3),
+        ] {
+            assert_eq!(verdict(command, step), Some(code), "{command}: {step}");
+        }
+    }
+
+    #[test]
+    fn an_error_or_exit_passes_only_with_an_excuse() {
+        let log = |line: &str| format!("write \"$work/n1/log\" \"{line}\"");
+        let exit = "declare -A pids grace; : & pids[n1]=$!; is_up() { false; }";
+        let sql = "sql_receive() { reply='ERROR:  XX000: damaged'; false; }; sql_expect any T1 ''";
+        for (command, step, code) in [
+            ("false", "send deliver n1 'FAILED: timeout'", 3),
+            ("false", "send any n1 7", 3),
+            ("echo mismatch", "send any n1 7", 0),
+            ("false", "may_refuse=1 send any n1 7", 0),
+            ("exit 124", "may_refuse=1 send any n1 7", 3),
+            ("false", "begin_fault n2; send any n1 7", 0),
+            ("false", "begin_fault n2; end_fault n2; send any n1 7", 3),
+            ("false", "begin_fault n2; end_fault n2; send any n1 7; note_success", 0),
+            ("false", "send any n1 'FAILED: timeout'", 3),
+            (":", exit, 3),
+            (":", &format!("{exit}; grace[n1]=30"), 0),
+            (":", &log("thread 'main' panicked at src/log.rs:1:1"), 3),
+            (":", &format!("alarms=(CORRUPT); {}", log("CORRUPT index")), 3),
+            (":", sql, 3),
+        ] {
+            let step = format!("{step}; touch \"$work/differs\"");
+            assert_eq!(verdict(command, &step), Some(code), "{command}: {step}");
+        }
+    }
+
+    #[test]
+    fn one_undecided_try_rules_out_a_pass() {
+        let (_, tries) = include_str!("runtime.sh").split_once("# All processes").unwrap();
+        let exit_code = |verdicts: &str| {
+            let stub = format!(
+                "verdicts=(x {verdicts}); setpriv() {{ echo ${{verdicts[try]}} >$work/verdict; }}"
+            );
+            let (work, mut bash) =
+                (tempfile::tempdir().unwrap(), std::process::Command::new("bash"));
+            bash.args(["-c", &format!("orders=(sequential) TRIES=2; {stub}\n#{tries}")]);
+            bash.env("TMPDIR", work.path()).output().unwrap().status.code().unwrap()
+        };
+        assert_eq!(["0 0", "3 0", "0 3", "3 1"].map(exit_code), [0, 3, 3, 1]);
     }
 }

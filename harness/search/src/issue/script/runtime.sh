@@ -9,6 +9,28 @@ finish() { # exit-code message
 # Notes why this run cannot stand for the recorded one. Steps in the background use files for that.
 stray() { echo "$1" >>"$work/strayed"; }
 
+# Notes something that a correct system may not do. It rules out a pass, but not a reproduction.
+doubt() { echo "$1" >>"$work/doubts"; }
+
+begin_fault() { touch "$work/fault.$1" "$work/disturbed"; }
+
+end_fault() { rm -f "$work/fault.$1"; }
+
+has_fault() { compgen -G "$work/fault.*" >/dev/null; }
+
+note_success() { touch "$work/served" && rm -f "$work/unanswered"; }
+
+# Accounts for a failed request that is not the recorded failure. A fault in effect excuses it.
+# During a start or a recovery, or if it failed in the run too, a later request must succeed.
+excuse() { # whether-it-began-during-a-fault whether-the-run-excuses-it message
+  if [ -n "$1" ] || has_fault; then return; fi
+  if [ -n "$2" ] || [ -e "$work/disturbed" ] || [ ! -e "$work/served" ]; then
+    echo "$3, and no later request has succeeded" >"$work/unanswered"
+  else
+    doubt "$3"
+  fi
+}
+
 write() { # path line...
   mkdir -p "$(dirname "$1")"
   printf '%s\n' "${@:2}" >"$1"
@@ -63,6 +85,7 @@ start() { # node function [empty]
   export -f "${2?}"
   space=${spaces[$1]} port=${ports[$1]} setsid env --default-signal bash -c "enter $2" >>"$node_dir/log" 2>&1 &
   pids[$1]=$! grace[$1]=0
+  end_fault "$1" && end_fault "pause.$1"
 }
 
 await_ports() {
@@ -78,14 +101,20 @@ await_ports() {
 
 is_up() { [ -n "${pids[$1]:-}" ] && kill -0 "${pids[$1]}" 2>/dev/null; }
 
-signal() { if is_up "$2"; then kill "-$1" -- "-${pids[$2]}"; fi; }
+signal() { # STOP|CONT node
+  [ "$1" != STOP ] || begin_fault "pause.$2"
+  if is_up "$2"; then kill "-$1" -- "-${pids[$2]}"; fi
+  [ "$1" != CONT ] || end_fault "pause.$2"
+}
 
-terminate() { if is_up "$2"; then kill "-$1" "${pids[$2]}" && grace[$2]=$((SECONDS + 30)); fi; }
+terminate() { if is_up "$2"; then begin_fault "$2" && kill "-$1" "${pids[$2]}" && grace[$2]=$((SECONDS + 30)); fi; }
 
 stop() {
   while is_up "$1" && ((SECONDS < grace[$1])); do sleep 0.05; done
   look_for_crash
   if is_up "$1"; then
+    ((grace[$1] == 0)) || doubt "$1 has not stopped within 30 s of its signal"
+    begin_fault "$1"
     { kill -KILL -- "-${pids[$1]}" "${pids[$1]}"; wait "${pids[$1]}"; } 2>/dev/null
     while kill -0 -- "-${pids[$1]}" 2>/dev/null; do sleep 0.02; done
   fi
@@ -94,6 +123,7 @@ stop() {
 
 link() { # add|del fault from to
   ip rule "$1" priority $((100 + $2)) from "${ips[$3]}" to "${ips[$4]}" blackhole || stray "a partition failed"
+  if [ "$1" = add ]; then begin_fault "link.$2"; else end_fault "link.$2"; fi
 }
 
 look_for_crash() {
@@ -107,12 +137,26 @@ look_for_crash() {
     wait "${pids[$it]}"
     status=$?
     pids[$it]=
-    ((status != 0 && status != 143)) || continue
+    if ((status == 0 || status == 143)); then
+      ((grace[$it])) || doubt "$it has exited by itself, with status $status"
+      continue
+    fi
     tail -n 10 "$work/$it/log"
     if [ -n "${crash:-}" ] && grep -qaF -e "$crash" "$work/$it/log" || [ "$status" = "${crash_status:-}" ]; then
       finish 1 "REPRODUCED: $it has exited with status $status"
     fi
     stray "$it has exited with status $status"
+  done
+}
+
+# Another failure may have taken the place of the recorded one, without ending its server.
+look_for_alarms() {
+  local it text died='panicked at |^Exception in thread |^panic: |^fatal error: |: \w+Sanitizer|: runtime error: '
+  for it in "${nodes[@]}"; do
+    if grep -saE -m 1 -e "$died" "$work/$it/log"; then doubt "$it has logged a fatal error"; fi
+    for text in "${alarms[@]}"; do
+      if grep -saF -m 1 -e "$text" "$work/$it/log"; then doubt "$it has logged \"$text\""; fi
+    done
   done
 }
 
@@ -136,6 +180,9 @@ is_unavailable() { shows "(?i:connection refused)|^curl: \(7\)${unavailable:+|$u
 
 is_refused() { shows "${refused:-}" || shows "${absent:-}"; }
 
+# Whether a server has answered with an error, where any such error is a regular reply.
+is_rejected() { [ -n "${may_refuse:-}" ] && ! is_unavailable && ! shows '^exit 1..|returned error: 5|^curl: \((?!22\))'; }
+
 # Runs `request` for the selected node, and returns whether it succeeded.
 attempt() {
   [ -z "${inside:-}" ] || local client_env=()
@@ -149,7 +196,7 @@ attempt() {
 }
 
 # Sends `request`, and compares the reply with that of the recorded run. The roles are:
-#   any       its result does not matter
+#   any       it need not succeed, but a failure needs an excuse
 #   deliver   it must reach a server, which it may crash
 #   once      it must succeed
 #   until     it is repeated until it succeeds
@@ -157,12 +204,13 @@ attempt() {
 #   evidence  the recorded reply is the failure
 #   outage    the failure is that it never succeeds
 send() { # role node recorded-reply [filter...]
-  local end=$((SECONDS + patience)) turn=0 result=ok expected=ok limit=15
+  local end=$((SECONDS + patience)) turn=0 result=ok expected=ok limit=15 was_faulty=
   if [ "$1" != outage ] && reply=$3 status=0 is_unavailable; then echo "skipped: it was refused" && return; fi
   [[ $3 != 'FAILED: '* ]] || expected=failed
   [ "$1:$expected" != any:failed ] || limit=2
 
   select_node "$2"
+  if has_fault; then was_faulty=1; fi
   until attempt || { [ "$1" = outage ] && is_refused && ! is_unavailable; }; do
     look_for_crash
     if ((SECONDS > end)) || ! may_repeat "$1" "$expected" "${4:-}"; then result=failed && break; fi
@@ -175,10 +223,13 @@ send() { # role node recorded-reply [filter...]
   printf 'recorded: %.2000s\ngot:      %.2000s\n' "$3" "$reply" | tr -d '\000-\010\013-\037'
 
   printf '%s' "$reply" >"$work/reply$title"
-  if [ "$result" = ok ]; then touch "$work/served"; fi
+  if [ "$result" = ok ]; then note_success; fi
+  observe "$result" "${@:4}"
+  if [ "$1" = deliver ] && is_unavailable; then stray "step $title has reached no server"; fi
   case $1:$expected:$result in
-    any:*) ;;
-    deliver:*) if is_unavailable; then stray "step $title has reached no server"; fi ;;
+    any:*:ok | deliver:*:ok) ;;
+    any:failed:*) is_refused || is_rejected || excuse "$was_faulty" 1 "step $title has failed" ;;
+    any:* | deliver:*) is_refused || is_rejected || excuse "$was_faulty" '' "step $title has failed" ;;
     outage:*:ok) touch "$work/differs" ;;
     outage:*)
       # A correct server may refuse such a request, as a replica refuses a write.
@@ -248,7 +299,35 @@ compare() { # role recorded got
     return
   fi
   diff <(echo "$2") <(echo "$3")
-  if [ "$1" = evidence ]; then touch "$work/differs"; else stray "step $title has another reply"; fi
+  [ "$1" = evidence ] || { stray "step $title has another reply" && return; }
+  touch "$work/differs"
+  [ -n "${register:-}${is_allowed:-}" ] || doubt "step $title has another reply, which this script cannot judge"
+}
+
+# Notes the result of a request to a register: the value of a read, or else `ok` or `failed`.
+observe() { # result [filter...]
+  local seen=ok
+  [ -n "${register:-}" ] || return 0
+  if is_refused && ! is_unavailable; then
+    seen=failed
+  elif [ "$1" != ok ]; then
+    return
+  elif (($# > 1)); then
+    seen=$("${@:2}" <<<"$(extract)") || doubt "the reply of step $title cannot be read"
+  fi
+  echo "$title=${seen//$'\n'/,}" >>"$work/observed.$register"
+}
+
+# Accepts what was observed of a register, if it is among these results of one linearization.
+allow() { # register step=result...
+  grep -sqavxFf <(printf '%s\n' "${@:2}") "$work/observed.$1" || touch "$work/allowed.$1"
+}
+
+look_for_contradiction() {
+  local it
+  for it in "$work"/observed.*; do
+    [ ! -e "$it" ] || [ -e "$work/allowed.${it##*.}" ] || doubt "the model does not allow these results of steps: $(paste -sd ' ' "$it")"
+  done
 }
 
 # A stream, such as a watch, prints into a file until it is closed.
@@ -274,7 +353,7 @@ read_field() { # node recorded-value filter
   while
     if attempt; then
       field=$(query "$3") || finish 3 "UNDECIDED: the reply of $1 has another form: $reply"
-    elif [ -n "${may_refuse:-}" ] && ! is_unavailable && ! shows '^exit 1..|returned error: 5'; then
+    elif is_rejected; then
       field=refused
     else
       finish 3 "UNDECIDED: $1 cannot be read: $reply"
@@ -296,6 +375,10 @@ conclude() {
   [ ! -e "$work/strayed" ] || finish 3 "UNDECIDED: $(head -n 1 "$work/strayed")"
   [ ! -e "$work/outage" ] || finish 1 "REPRODUCED: the last request has not succeeded for $patience s"
   if [ -e "$work/differs" ]; then
+    look_for_alarms
+    look_for_contradiction
+    [ ! -e "$work/unanswered" ] || doubt "$(<"$work/unanswered")"
+    [ ! -e "$work/doubts" ] || finish 3 "UNDECIDED: the recorded failure was not seen, but $(head -n 1 "$work/doubts")"
     [ -n "$is_confirmed" ] || finish 3 "UNDECIDED: the recorded failure was not seen, and this script is unconfirmed"
     finish 0 "NOT REPRODUCED: the recorded failure did not recur"
   fi
@@ -307,9 +390,8 @@ conclude() {
 if [ "${1:-}" != --inside ]; then
   all=$(mktemp -d "$(realpath "${TMPDIR:-/tmp}")/reproduction.XXXXXX") || exit 2
   trap 'kill -KILL $!; exit 130' INT TERM
-  verdict=3
+  verdict=
   for try in $(seq "${TRIES:-5}"); do
-    passed=0
     for order in "${orders[@]}"; do
       work=$all/$try-$order
       mkdir "$work" && printf '\nTry %s, with the data and logs in %s\n' "$try" "$work"
@@ -318,17 +400,17 @@ if [ "${1:-}" != --inside ]; then
       wait
 
       case $(cat "$work/verdict" 2>/dev/null) in
-        0) passed=$((passed + 1)) ;;
+        0) verdict=${verdict:-0} ;;
         1) exit 1 ;;
         2) exit 2 ;;
-        3) ;;
+        # A later pass does not explain what this try has seen.
+        3) verdict=3 ;;
         *) echo "SETUP FAILED: see above; this host may restrict user namespaces" && exit 2 ;;
       esac
     done
-    # The failure may need either order.
-    ((passed < ${#orders[@]})) || verdict=0
   done
-  exit "$verdict"
+  [ "$verdict" = 0 ] || printf '\nUNDECIDED: not every try has passed\n'
+  exit "${verdict:-3}"
 fi
 
 [ $$ = 1 ] || exit 2

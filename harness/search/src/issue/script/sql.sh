@@ -56,7 +56,7 @@ sql_repeat() { # node statement seconds
     sleep 0.2
   done
   sql_close own
-  touch "$work/served"
+  note_success
 }
 
 sql_until() { sql_repeat "$1" "$2" 60 || finish 2 "SETUP FAILED at $1: $reply; see its log"; }
@@ -67,10 +67,19 @@ sql_outage() { if sql_repeat "$1" "$2" "$patience"; then touch "$work/differs"; 
 # transaction it is `incidental`. The first difference decides, since later replies depend on it.
 sql_expect() { # role session recorded-reply
   local conflict='40001|40P01|23505|55P03|ERROR (1020|1062|1205)' seconds=$patience
+  local was_rolled_back=${sql_failed[$2]} failed_before= is_allowed=
   [[ $1:$3 != 'any:FAILED: '* ]] || seconds=2
   sql_receive "$2" "$seconds" || { sql_failed[$2]=1 && reply="FAILED: $reply"; }
   [ -z "$3$reply" ] || printf '%s recorded: %.2000s\n%s got:      %.2000s\n' "$2" "$3" "$2" "$reply" | tr -d '\000-\010\013-\037'
-  [ "$1" != any ] || return 0
+
+  # Every isolation level lets a transaction abort after a conflict.
+  [[ $reply != FAILED:* || ! $reply =~ $conflict ]] || is_allowed=1
+  [[ $reply == FAILED:* ]] || note_success
+  if [ "$1" = any ]; then
+    [[ $3 != FAILED:* ]] || failed_before=1
+    [[ $reply != FAILED:* || -n $is_allowed$was_rolled_back ]] || excuse '' "$failed_before" "session $2 has an error that is no conflict"
+    return 0
+  fi
 
   if [[ $reply == 'FAILED:  (no reply)' ]]; then
     stray "session $2 got no reply; it may be waiting for a lock"

@@ -1,0 +1,209 @@
+//! The results that linearizable registers allow for the requests of a script.
+//!
+//! A reply that merely differs from the recorded one may be just as wrong. The script has no checker,
+//! so it gets a list of all allowed results, and passes only if its own are among them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value as Json;
+
+use super::words;
+
+/// The search for a register's linearizations ends after so many states.
+const STATES_MAX: usize = 5_000;
+/// A script lists at most so many for each register.
+const LISTED_MAX: usize = 100;
+
+/// The result of each step, as `observe` in the runtime writes it.
+type Results = BTreeMap<usize, String>;
+
+pub struct Registers {
+    initial: Json,
+    /// By key, in the order of their first use.
+    all: Vec<(Json, Vec<Access>)>,
+}
+
+struct Access {
+    step: usize,
+    began: u64,
+    /// When the script awaits its reply.
+    until: u64,
+    kind: Kind,
+    /// Whether it is a change that may fail, or take effect after its reply was given up.
+    is_optional: bool,
+}
+
+enum Kind {
+    Read,
+    Write(Json),
+    Cas { from: Json, to: Json },
+}
+
+/// A prefix of a linearization.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct State {
+    is_placed: Vec<bool>,
+    value: String,
+    results: Results,
+}
+
+impl Registers {
+    /// `initial` is the scenario's `init`.
+    pub fn new(initial: Option<&str>) -> Registers {
+        let initial = initial.and_then(|it| serde_json::from_str(it).ok()).unwrap_or_default();
+        Registers { initial, all: Vec::new() }
+    }
+
+    /// Adds a step by the records of its operation, and returns the number of its register. `None` if it is no register's operation.
+    pub fn add(
+        &mut self,
+        [invoked, completed]: [&Json; 2],
+        step: usize,
+        began: u64,
+        until: u64,
+    ) -> Option<usize> {
+        let (key, value) = (&invoked["key"], &invoked["value"]);
+        let kind = match invoked["f"].as_str()? {
+            "read" => Kind::Read,
+            "write" => Kind::Write(value.clone()),
+            "cas" => Kind::Cas { from: value[0].clone(), to: value[1].clone() },
+            _ => return None,
+        };
+        let is_optional = !matches!(kind, Kind::Read) && completed["type"] != "ok";
+
+        let number = self.all.iter().position(|(it, _)| it == key).unwrap_or_else(|| {
+            self.all.push((key.clone(), Vec::new()));
+            self.all.len() - 1
+        });
+        self.all[number].1.push(Access { step, began, until, kind, is_optional });
+        Some(number)
+    }
+
+    /// The calls of `allow`; `None` if there would be too many.
+    pub fn code(&self) -> Option<String> {
+        let mut code = String::new();
+        for (number, (_, accesses)) in self.all.iter().enumerate() {
+            for results in allowed(accesses, &self.initial)? {
+                let results =
+                    Vec::from_iter(results.iter().map(|(step, it)| format!("{step}={it}")));
+                code += &format!("allow {number} {}\n", words(results.iter().map(String::as_str)));
+            }
+        }
+        Some(code)
+    }
+}
+
+impl Access {
+    fn precedes(&self, other: &Access) -> bool {
+        self.step < other.step && self.until <= other.began
+    }
+
+    /// Each possible result, with the value that it leaves.
+    fn outcomes(&self, value: &str) -> Vec<(String, String)> {
+        let changed = match &self.kind {
+            Kind::Read => return vec![(value.to_owned(), value.to_owned())],
+            Kind::Write(to) => Some(to),
+            Kind::Cas { from, to } => (text(from) == value).then_some(to),
+        };
+
+        // A server may refuse a write, but must refuse a compare-and-set only for another value.
+        let may_fail =
+            self.is_optional && (changed.is_none() || matches!(self.kind, Kind::Write(_)));
+        let failure = may_fail.then(|| ("failed".to_owned(), value.to_owned()));
+        changed.map(|to| ("ok".to_owned(), text(to))).into_iter().chain(failure).collect()
+    }
+}
+
+/// An absent value is empty.
+fn text(value: &Json) -> String {
+    if value.is_null() { String::new() } else { value.to_string() }
+}
+
+/// The results of all linearizations, except those that are part of another's.
+fn allowed(accesses: &[Access], initial: &Json) -> Option<Vec<Results>> {
+    let is_placed = vec![false; accesses.len()];
+    let mut pending = vec![State { is_placed, value: text(initial), results: Results::new() }];
+    let (mut visited, mut complete) = (BTreeSet::new(), BTreeSet::new());
+
+    while let Some(state) = pending.pop() {
+        if !visited.insert(state.clone()) {
+            continue;
+        }
+        if visited.len() > STATES_MAX {
+            return None;
+        }
+
+        let with = |is_placed: bool| {
+            let all = accesses.iter().enumerate();
+            Vec::from_iter(all.filter(|(at, _)| state.is_placed[*at] == is_placed))
+        };
+        let (placed, open) = (with(true), with(false));
+        let mut required = open.iter().filter(|(_, it)| !it.is_optional).peekable();
+        if required.peek().is_none() {
+            complete.insert(state.results.clone());
+        }
+
+        for (at, access) in &open {
+            if required.clone().any(|(_, it)| it.precedes(access)) {
+                continue;
+            }
+            // A change that takes effect after its successor cannot have been acknowledged.
+            let is_late = placed.iter().any(|(_, it)| access.precedes(it));
+            for (result, value) in access.outcomes(&state.value) {
+                let mut next = State { value, ..state.clone() };
+                next.is_placed[*at] = true;
+                next.results.extend((!is_late).then_some((access.step, result)));
+                pending.push(next);
+            }
+        }
+    }
+
+    let is_part = |part: &Results, whole: &Results| {
+        part.len() < whole.len() && part.iter().all(|(step, it)| whole.get(step) == Some(it))
+    };
+    let largest = complete.iter().filter(|it| !complete.iter().any(|other| is_part(it, other)));
+    Some(Vec::from_iter(largest.take(LISTED_MAX + 1).cloned())).filter(|it| it.len() <= LISTED_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// Each operation is its function, value, outcome and interval.
+    fn allowed(ops: &[(&str, Json, &str, [u64; 2])]) -> Vec<String> {
+        let mut registers = Registers::new(None);
+        for (step, (f, value, outcome, [began, until])) in (1..).zip(ops) {
+            let (invoked, completed) =
+                (json!({ "f": f, "value": value }), json!({ "type": outcome }));
+            registers.add([&invoked, &completed], step, *began, *until);
+        }
+        let code = registers.code().unwrap().replace('\'', "").replace("allow 0 ", "");
+        code.lines().map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn later_reads_agree_on_the_winner_of_a_race() {
+        let write = |value: u8| ("write", json!(value), "ok", [0, 1]);
+        let read = |at: u64| ("read", Json::Null, "ok", [at, at + 1]);
+        assert_eq!(
+            allowed(&[write(7), write(8), read(2), read(4)]),
+            ["1=ok 2=ok 3=7 4=7", "1=ok 2=ok 3=8 4=8"]
+        );
+    }
+
+    #[test]
+    fn a_change_that_timed_out_in_the_run_counts_once_it_is_acknowledged() {
+        let first = ("write", json!(7), "ok", [0, 1]);
+        let read = ("read", Json::Null, "ok", [4, 5]);
+        assert_eq!(
+            allowed(&[first.clone(), ("write", json!(8), "info", [2, 3]), read.clone()]),
+            ["1=ok 2=failed 3=7", "1=ok 2=ok 3=8"]
+        );
+        assert_eq!(
+            allowed(&[first, ("cas", json!([7, 8]), "fail", [2, 3]), read]),
+            ["1=ok 2=ok 3=8", "1=ok 3=7"]
+        );
+    }
+}
