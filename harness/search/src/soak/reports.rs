@@ -110,8 +110,8 @@ pub fn claim(folder: &Path, cells: usize, summary: &Summary) -> Result<(), Error
         ("junit.xml", "<testsuites name=\"whitewater\""),
         (report::code_coverage::FILE_NAME, report::MARK),
     ];
-    let cells = (0..cells).map(|at| PathBuf::from(scenario_of(at)));
-    let branches = summary.examples().into_iter().filter(|it| it.branch.is_some());
+    let cells = (0..cells).map(scenario_of);
+    let branches = summary.examples().filter(|it| it.branch.is_some());
     let scenarios =
         cells.chain(branches.filter_map(|it| Some(PathBuf::from(it.scenario.as_ref()?))));
     let files = reports.map(|(name, mark)| (PathBuf::from(name), mark)).into_iter();
