@@ -219,10 +219,10 @@ const MEANINGS: &[Meaning] = &[
     Meaning {
         name: "log-alarms",
         question: "whether a node logged a forbidden line",
-        expected: "no log line reports a data race or a JVM's uncaught error, or matches the system \
+        expected: "no log line reports a data race or an uncaught error, or matches the system \
                    file's `alarms`",
-        violated: "Forbidden log line: a node logged a data race, an uncaught error of a JVM, or a line that \
-                   matches the system file's `alarms`, such as a panic.",
+        violated: "Forbidden log line: a node logged the death of a thread, a sanitizer's report, or a line that \
+                   matches the system file's `alarms`. `allow_uncaught` lists the errors that a node may survive.",
         remedy: Remedy::WholeRun,
     },
     Meaning {

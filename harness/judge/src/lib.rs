@@ -53,7 +53,7 @@ pub use run::progress::wait::{ELECTIONS_MIN, OP_TIMEOUTS_MIN};
 pub use run::regression::REGRESSION;
 pub use run::replicas::REPLICAS;
 pub use run::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
-pub use run::suspicions::{suspicion, suspicions};
+pub use run::suspicions::Suspicion;
 pub use run::traces::{keep_unchecked, unchecked_in, unchecked_text};
 pub use run::{EXCEPTIONS, OK_UNDER_FAULTS, run_dir};
 pub use watch::{Watch, interrupt, is_out_of_budget};

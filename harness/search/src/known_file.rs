@@ -52,7 +52,7 @@ pub struct Suggestion {
 
 impl Suggestion {
     pub fn by_symptom(signature: &Signature) -> Suggestion {
-        Suggestion { signature: Some(signature.masked()), ..Suggestion::default() }
+        Suggestion { signature: Some(signature.omitting_secrets()), ..Suggestion::default() }
     }
 
     /// The entry as TOML, if it is written at this time.

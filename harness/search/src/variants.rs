@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use cluster::manifest::Manifest;
 use cluster::nemesis::schedule::stage;
+use judge::Suspicion;
 use judge::causes::{causes, every_cause};
 use judge::finding::Finding;
 use judge::signature::{START, Signature};
@@ -278,7 +279,7 @@ impl VariationResults {
             rejected.retain(|it| distinct.contains(it));
         }
 
-        judge::suspicions(verdict).iter().for_each(|it| self.suspect(it));
+        Suspicion::all(verdict).into_iter().for_each(|it| self.suspect(&it.into()));
         if let Trial::NoEvidence(doubt) = &trial {
             let Problem { code, reason } = Problem::of(doubt, verdict);
             self.undecide(code, reason);
@@ -304,7 +305,7 @@ impl VariationResults {
     }
 
     pub fn never_served(&mut self, why: &str) {
-        self.suspect(&judge::suspicion(START, None, why));
+        self.suspect(&Suspicion::new(START, None, why).into());
         self.undecide(exit_code::USAGE, why.to_owned());
     }
 

@@ -151,10 +151,10 @@ fn a_torn_last_line_is_ignored_and_one_bad_file_does_not_hide_another() {
 #[ignore = "second tier"]
 fn a_history_whose_operations_are_all_ignored_is_unknown() {
     let scene = prepared();
-    // A history with only nemesis events is valid, because it has no client operation to ignore.
+    // A history with only nemesis events has no client operation to ignore.
     let kill = "{\"process\":\"nemesis\",\"type\":\"info\",\"f\":\"kill\",\"value\":null}\n";
     scene.file("faults-only.jsonl", kill);
-    scene.whitewater("check faults-only.jsonl").expect(VALID);
+    scene.whitewater("check faults-only.jsonl --min-ok 0").expect(VALID);
     let done = scene.whitewater("check strangers.jsonl").expect(UNKNOWN);
     assert!(done.words().contains("none of the operations (1) has an integer `process`"), "{done}");
 }

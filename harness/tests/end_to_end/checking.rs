@@ -58,13 +58,13 @@ fn a_directory_is_a_table_with_a_row_for_each_history() {
 valid 2 2 S all/both.jsonl
 refused - - - all/broken.jsonl
  line 3: EOF while parsing an object at column 1; an event is one JSON object
-valid 1 1 S all/deeper/queue.edn
+unknown 1 1 S all/deeper/queue.edn
 violation 2 1 S all/deeper/stale.jsonl.zst
  linearizable: 
 valid 1 1 S all/good.jsonl
 refused - - - all/mixed.jsonl
  line 3: cas-register has no operation "enqueue"; it has read, write, cas
-4 judged: 3 valid, 1 violation, 0 unknown, 0 harness-failure; 2 refused
+4 judged: 2 valid, 1 violation, 1 unknown, 0 harness-failure; 2 refused
 "#;
     let table = without_seconds(&done.stdout);
     let mut lines = table.lines();
@@ -126,8 +126,8 @@ fn the_worst_verdict_gives_the_exit_code() {
 const HOSTILE: &[(&str, &[u8], u8, &str)] = &[
     ("empty.jsonl", b"", UNKNOWN, "this shows nothing"),
     ("blank.jsonl", b"\n \n\t\r\n", UNKNOWN, "this shows nothing"),
-    ("bom.jsonl", b"\xef\xbb\xbf{\"process\":0,\"type\":\"invoke\",\"f\":\"write\"}", UNKNOWN, "none of 1 operations"),
-    ("crlf.jsonl", b"{\"process\":0,\"type\":\"invoke\",\"f\":\"write\"}\r\n", UNKNOWN, "none of 1 operations"),
+    ("bom.jsonl", b"\xef\xbb\xbf{\"process\":0,\"type\":\"invoke\",\"f\":\"write\"}", UNKNOWN, "of 1 operation"),
+    ("crlf.jsonl", b"{\"process\":0,\"type\":\"invoke\",\"f\":\"write\"}\r\n", UNKNOWN, "of 1 operation"),
     ("nul.jsonl", b"\0\0\n", USAGE, "nul.jsonl:1: this is not a text file"),
     ("bytes.jsonl", b"\n{\"process\":0,\"f\":\"\xff\"}\n", USAGE, "bytes.jsonl:2: not JSON: invalid unicode"),
     (
@@ -177,9 +177,9 @@ fn malformed_files_give_one_error() {
     for (name, content, code, expected) in HOSTILE.iter().chain(&more) {
         scene.file(name, content);
         let done = scene.whitewater(&format!("check {name}")).expect(*code);
-        let said = if *code == VALID { done.words() } else { done.errors().join("\n") };
+        let said = if *code == UNKNOWN { done.words() } else { done.errors().join("\n") };
         assert!(said.contains(expected), "{done}");
-        assert_eq!(done.errors().len(), usize::from(*code != VALID), "{done}");
+        assert_eq!(done.errors().len(), usize::from(*code != UNKNOWN), "{done}");
         assert!(!done.stderr.contains("panicked"), "{done}");
     }
     // A file name that is not UTF-8.

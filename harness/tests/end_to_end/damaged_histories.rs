@@ -134,7 +134,11 @@ enum Judged {
 
 fn judged(scene: &Scene, model: &str, text: &str) -> Judged {
     let source = HistorySource::path(scene.file("history", text).as_ref());
-    let rules = HistoryRules { model: Some(model.parse().unwrap()), ..HistoryRules::default() };
+    let rules = HistoryRules {
+        model: Some(model.parse().unwrap()),
+        min_ok: Some(0),
+        ..HistoryRules::default()
+    };
     let Ok(verdict) = judge::history_file(&source, &rules, Options::default()) else {
         return Judged::Undecided;
     };

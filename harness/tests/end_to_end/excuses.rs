@@ -94,6 +94,19 @@ fn the_stop_signal_excuses_an_exit_but_no_crash() {
         let verdict = run(&scene, RESTART, flaw, VIOLATION);
         assert_eq!(verdict["stats"]["signatures"], json!([format!("crash: {signal} in stop")]));
     }
+
+    // In real time, a shell dies of the signal before its server crashes.
+    if allows_with(&scene, "network-namespace", None) {
+        scene.file(
+            "shelf.toml",
+            SYSTEM.replace("command = [", "command = ['sh', '-c', '\"$@\"; exit', 'sh', "),
+        );
+        let flags =
+            "--workload read-write --faults none --time-limit 1s --option trait=faults-at-stop";
+        let done =
+            scene.whitewater(&format!("run --system shelf.toml --mode tcp {flags} --out out"));
+        assert!(done.expect(VIOLATION).words().contains("SIGSEGV"));
+    }
 }
 
 #[test]

@@ -34,7 +34,7 @@ fn a_command_keeps_its_streams_environment_directory_and_exit_code() {
         "echo $WORD; echo err >&2; wc -l; ls $TMPDIR; touch $TMPDIR/left; sleep 999 &
          sleep 60; date -u +%FT%H:%M; exit 7",
     );
-    let line = "seq 50000 | WORD=out whitewater exec --seed 1..3 --date 2030-01-02 -- sh script";
+    let line = "unset WHITEWATER_PASS_ENV; seq 50000 | WORD=out whitewater exec --seed 1..3 --date 2030-01-02 -- sh script";
     let done = shell(&scene, line).finish().expect(7);
     assert_eq!(done.stdout, "out\n50000\n2030-01-02T22:14\n".repeat(2));
     assert!(

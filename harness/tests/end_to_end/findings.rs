@@ -118,7 +118,7 @@ fn the_late_alarms_of_one_node_hide_no_early_alarm_of_another() {
 
     start_with(&scene, late);
     let page = soak(&scene, entry, "kill.toml --nodes 2", VALID);
-    assert!(page.contains("- CORRUPT errno 28\n- CORRUPT errno 5\n"), "{page}");
+    assert!(page.contains("accepts 2 signatures") && page.contains("with code 28"), "{page}");
 
     start_with(&scene, &format!("{late}; [ $1 = n2 ] && echo CORRUPT errno 28"));
     let page = soak(&scene, entry, "kill.toml --nodes 2", VIOLATION);

@@ -252,7 +252,7 @@ fn reports_mask_a_secret_in_a_crash_and_still_accept_its_signature() {
 
     let page = read("summary.md");
     let suggested = page.split_once("```toml\n").unwrap().1.split_once("```").unwrap().0;
-    let exact = suggested.replace('*', "has no table") + "contains = 'shard has no table'";
+    let exact = suggested.replace("OMITTED", "has no table") + "contains = 'shard has no table'";
     for entry in [suggested, &exact] {
         scene.file("known.toml", entry);
         let known = "--known known.toml --max-undecided 50%";

@@ -398,7 +398,7 @@ const CASES: &[Case] = &[
         "give the initial state of the set",
     ),
     // Few or no successful operations.
-    (&[("write", "1", ":type :info")], "", VALID, "nothing succeeded"),
+    (&[("write", "1", ":type :info")], "", UNKNOWN, "nothing succeeded"),
     (&[("write", "1", ":type :ok")], "--min-ok 2", UNKNOWN, "1 operations succeeded"),
 ];
 

@@ -36,8 +36,10 @@ fn known_histories_are_judged_as_known() {
     for ((model, init), files) in &groups {
         let paths: Vec<&str> = files.keys().map(String::as_str).collect();
         let init = init_flag(init).map(|json| format!("--init {json}")).unwrap_or_default();
-        let args =
-            format!("check --format json --budget 10m --model {model} {init} {}", paths.join(" "));
+        let args = format!(
+            "check --format json --min-ok 0 --budget 10m --model {model} {init} {}",
+            paths.join(" ")
+        );
         let done = scene.whitewater(&args);
         let verdicts = match done.json() {
             serde_json::Value::Array(verdicts) => verdicts,

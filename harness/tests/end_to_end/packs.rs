@@ -102,7 +102,7 @@ fn a_pack_replays_alone_and_shrinks_to_a_test_of_the_current_build() {
         &scene,
         &format!("mv gone ci; cc -o ci/shards shards.c -DFIXED; {test}"),
         VALID,
-        "stays fixed",
+        "did not recur",
     );
 }
 

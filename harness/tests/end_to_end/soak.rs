@@ -257,10 +257,10 @@ fn an_expired_threshold_failure_is_kept_with_a_page_that_shows_it() {
 }
 
 #[test]
-fn a_soak_that_stops_early_says_so_and_misses_its_minimum() {
+fn a_soak_that_stops_early_is_undecided() {
     let scene = Scene::new("soak-early");
     let vary = "--vary workload=register+list-append";
-    let args = format!("soak {SHORT} {vary} --runs 100000 --min-runs 90000 --seed 1 --out out");
+    let args = format!("soak {SHORT} {vary} --runs 100000 --seed 1 --out out");
     let mut running = scene.start_with(&args, &[]);
     wait_until("a run has ended", || {
         running.has_exited() || !run_records(&scene.path("out/latest")).is_empty()
@@ -268,7 +268,7 @@ fn a_soak_that_stops_early_says_so_and_misses_its_minimum() {
     kill(running.pid(), Signal::SIGTERM).unwrap();
     let done = running.finish().expect(UNKNOWN);
     for text in [done.words(), latest(&scene, "summary.md"), latest(&scene, "junit.xml")] {
-        for expected in ["stopped early", "of 100000 runs", "--min-runs requires 90000"] {
+        for expected in ["stopped early", "of 100000 runs", "before the end of its plan"] {
             assert!(text.contains(expected), "no {expected:?} in {text}");
         }
     }

@@ -353,7 +353,7 @@ fn known_failures_name_a_test_or_a_signature() {
     );
     if has_tracer {
         assert!(
-            scene.whitewater("exec --seed 1 cat old.log").expect(VALID).stderr.contains("`node`")
+            scene.whitewater("exec --seed 1 cat old.log").expect(UNKNOWN).stderr.contains("`node`")
         );
     }
 }

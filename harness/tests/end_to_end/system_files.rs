@@ -2,13 +2,15 @@
 
 use std::path::Path;
 
-use results::exit_code::{HARNESS_FAILURE, USAGE, VALID, VIOLATION};
+use results::exit_code::{USAGE, VALID, VIOLATION};
 use serde_json::Value as Json;
 
 use crate::hangs;
 use crate::own_networks::{allows_with, raft};
 use crate::scene::{Scene, check, read_json, report_skip};
 
+/// For a process that counts its starts in a file, and does not sync it.
+const KEEPS_WRITES: &str = "promises.power_loss = false\n";
 const SHORT: &str = "--nodes 3 --rate 30 --min-ok 5 --seed 1";
 
 /// The modes that this machine can run.
@@ -145,7 +147,7 @@ fn a_node_is_started_again_after_a_transient_error() {
     let scene = Scene::new("system-files-transient");
     let side = "echo >> starts; [ $(wc -l < starts) = 2 ] && echo no leader && exit 1; sleep 1000";
     let keys = format!("processes.side.command = [\"sh\", \"-c\", {side:?}]");
-    let system = raft(&scene, &format!("transient_errors = [\"no leader\"]\n{keys}"));
+    let system = raft(&scene, &format!("{KEEPS_WRITES}transient_errors = [\"no leader\"]\n{keys}"));
     let fault = r#"{ kind = "kill-one", targets = ["n2"], at = "500ms", for = "10ms" }"#;
     let scenario = script(&scene, &[fault]);
     for mode in modes(&scene) {
@@ -164,7 +166,7 @@ fn a_transient_error_excuses_no_memory_fault() {
         "echo >> starts; [ $(wc -l < starts) = 2 ] && echo no leader && echo {panic} && exit 2; sleep 1000"
     );
     let keys = format!("processes.side.command = [\"sh\", \"-c\", {side:?}]");
-    let system = raft(&scene, &format!("transient_errors = [\"no leader\"]\n{keys}"));
+    let system = raft(&scene, &format!("{KEEPS_WRITES}transient_errors = [\"no leader\"]\n{keys}"));
     let fault = r#"{ kind = "kill-one", targets = ["n2"], at = "500ms", for = "10ms" }"#;
     let scenario = script(&scene, &[fault]);
     for mode in modes(&scene) {
@@ -177,13 +179,12 @@ fn a_transient_error_excuses_no_memory_fault() {
 
 #[test]
 #[ignore = "second tier"]
-fn an_init_that_the_host_stops_is_no_configuration_error() {
-    let scene = Scene::new("system-files-limit").allowing_harness_failure();
+fn a_limit_that_an_init_sets_for_itself_is_not_the_hosts() {
+    let scene = Scene::new("system-files-limit");
     let system = raft(&scene, r#"init = ["sh", "-c", "ulimit -f 1; exec seq 9999 > data/x"]"#);
     for mode in modes(&scene) {
         let done = scene.whitewater(&format!("run --system {system} {SHORT} --mode {mode}"));
-        assert!(done.words().contains("ulimit -f)"), "{done}");
-        done.expect(HARNESS_FAILURE);
+        assert!(done.expect(USAGE).words().contains("SIGXFSZ"));
     }
 }
 
@@ -195,7 +196,7 @@ fn processes_are_killed_and_paused_alone() {
     let side = "echo $NAME >> starts; trap 'echo cont >> starts' CONT; \
                 setsid flock -n lock sleep 1000 & while kill -0 $!; do wait; done";
     let keys = format!(
-        "features = [\"status\"]\n[processes.side]\ncommand = [\"sh\", \"-c\", {side:?}]\nenv.NAME = \"{{id}}\""
+        "{KEEPS_WRITES}features = [\"status\"]\n[processes.side]\ncommand = [\"sh\", \"-c\", {side:?}]\nenv.NAME = \"{{id}}\""
     );
     let system = raft(&scene, &keys);
     let hit = |kind: &str, node: &str, process: &str| {

@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::LazyLock;
 
 use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
 use memchr::memmem;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use regex_lite::{Match, Regex};
@@ -299,10 +300,24 @@ fn prefixes(mut sorted: &[String], text: &[u8]) -> impl Iterator<Item = Prefix> 
 /// A value as it is, and as a URL, a header and a signature have it.
 fn encodings(value: &str) -> impl Iterator<Item = String> {
     let in_url = utf8_percent_encode(value, RESERVED).to_string();
-    let in_base64 = base64::engine::general_purpose::STANDARD_NO_PAD.encode(value);
+    let in_base64 = STANDARD_NO_PAD.encode(value);
     let in_signature = Some(without_numbers(&value.replace('*', "")))
         .filter(|it| it.len() >= BYTES_MIN && it.contains(char::is_alphabetic));
-    [value.to_owned(), in_url, in_base64].into_iter().chain(in_signature)
+    [value.to_owned(), in_url, in_base64]
+        .into_iter()
+        .chain(within_base64(value))
+        .chain(in_signature)
+}
+
+/// The characters that a value alone decides in the Base64 of a longer text, such as `user:password`.
+/// They depend on its offset in a group of three bytes.
+fn within_base64(value: &str) -> impl Iterator<Item = String> {
+    let at_offset = move |offset: usize| {
+        let encoded = STANDARD_NO_PAD.encode([&[0; 2][..offset], value.as_bytes()].concat());
+        let (first_bit, end_bit) = (8 * offset, 8 * (offset + value.len()));
+        encoded.get(first_bit.div_ceil(6)..end_bit / 6).unwrap_or_default().to_owned()
+    };
+    (0..3).map(at_offset).filter(|it| it.len() >= BYTES_MIN)
 }
 
 fn escapes(texts: impl IntoIterator<Item = String>) -> BTreeSet<String> {

@@ -104,6 +104,19 @@ fn the_words_and_numbers_of_other_texts_stay() {
 }
 
 #[test]
+fn a_secret_is_found_in_the_base64_of_a_longer_text() {
+    use base64::Engine as _;
+
+    let mask = mask_of("DB_PASSWORD", "Made-Up-Pw-7Q2x");
+    for user in ["app", "root", "admin"] {
+        let encoded =
+            base64::engine::general_purpose::STANDARD.encode(format!("{user}:Made-Up-Pw-7Q2x!"));
+        let found = mask.find(format!("Authorization: Basic {encoded}").as_bytes());
+        assert!(!found.is_empty(), "{user}");
+    }
+}
+
+#[test]
 fn a_signature_reveals_no_part_of_a_secret() {
     assert_eq!(mask_of("TOKEN", "Hush_2024!").text("with Hush_#!"), "with OMITTED");
     assert_eq!(mask_of("TOKEN", "correcthorsebattery").text("`correcthorseba`"), "`OMITTED`");

@@ -110,7 +110,7 @@ pub fn excuse(places: &[&Path], status: ExitStatus, log_tail: &[String]) -> Opti
         return Some(format!("{FILE_SIZE_LIMIT}: {}", Errno::EFBIG.desc()));
     }
 
-    // A node's words are evidence only if it chose to exit. Of a crash, only its message counts.
+    // A node's words are evidence only if it chose to exit, and only those that give its reason.
     if crash_log::is_memory_fault(status, log_tail, false) {
         return places.iter().find_map(|place| problem(place));
     }
@@ -119,13 +119,13 @@ pub fn excuse(places: &[&Path], status: ExitStatus, log_tail: &[String]) -> Opti
             "its class loader cannot load the rewritten classes; set `jvm_sites = false`".into(),
         );
     }
-    let last_words = match crash_log::has_crashed(status, log_tail) {
-        true => Vec::from_iter(crash_log::cause(log_tail)),
-        false => log_tail.to_vec(),
-    };
+    let has_exited =
+        matches!(status, ExitStatus::Code { .. }) && !crash_log::has_crashed(status, log_tail);
+    let reason = crash_log::identify(log_tail)
+        .or_else(|| crash_log::identify_plain(log_tail, true).filter(|_| has_exited));
 
     // A node that exited on ENOSPC may have freed space during its shutdown.
-    let in_log = || last_words.iter().rev().find_map(|line| explain_line(line));
+    let in_log = || explain_line(&reason?);
     places.iter().find_map(|place| problem(place)).or_else(in_log)
 }
 
@@ -186,7 +186,14 @@ mod tests {
         let signal = |it: Signal| ExitStatus::Signal { signal: it as i32, core: true };
         let (full, panicked) = ("upload: No space left on device", ExitStatus::Code { code: 101 });
 
-        assert!(!is_excused(signal(Signal::SIGSEGV), full));
+        assert!(
+            !is_excused(signal(Signal::SIGSEGV), full)
+                && !is_excused(signal(Signal::SIGABRT), full)
+        );
+        assert!(!is_excused(
+            ExitStatus::Code { code: 1 },
+            &format!("{full}\nFATAL: index is corrupt")
+        ));
         assert!(!is_excused(
             signal(Signal::SIGABRT),
             &format!("{full}\na: a.c:3: f: Assertion `n' failed.")

@@ -398,8 +398,10 @@ fn conclude(rules: &HistoryRules, judged: HistoryJudged, watch: &Watch) -> Histo
         checks.push(Check::new("activity", CheckVerdict::Unknown, reason).into());
     } else if ok == 0 && rules.min_ok.is_none() && checks[0].verdict == CheckVerdict::Valid {
         // Every model allows such a history.
-        let reason =
-            format!("nothing succeeded, so this shows nothing: none of {invoked} operations is ok");
+        let reason = format!(
+            "nothing succeeded, so this shows nothing: 0 of {} ok",
+            cluster::words::plural(invoked, "operation")
+        );
         checks.push(Check::new("activity", CheckVerdict::Unknown, reason).into());
     }
     if tally.is_truncated {

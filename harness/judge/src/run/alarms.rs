@@ -173,9 +173,10 @@ impl Collector {
     fn close(&mut self) {
         let Some((mut alarm, report)) = self.open.take() else { return };
         let uncaught = self.uncaught.take();
+        let report = if uncaught.is_some() { crash_log::last_of_chain(&report) } else { &report };
         if let Some((kind, excuses)) = uncaught.zip(self.excuses.as_ref()) {
-            let message = crash_log::identify_first(&report).unwrap_or_else(|| report[0].clone());
-            if excuses.cover(kind, alarm.offset, &report, &message) {
+            let message = crash_log::identify_first(report).unwrap_or_else(|| report[0].clone());
+            if excuses.cover(kind, alarm.offset, report, &message) {
                 return;
             }
             // Python and Rust give the error in a later line.
@@ -183,7 +184,7 @@ impl Collector {
                 alarm.text = message.chars().take(SHOWN_CHARS).collect();
             }
             if kind != Uncaught::Error {
-                alarm.signature = Signature::of_alarm(&report);
+                alarm.signature = Signature::of_alarm(report);
                 self.undecided.get_or_insert(alarm);
                 return;
             }
@@ -195,7 +196,7 @@ impl Collector {
             return;
         }
 
-        match Race::of(&report) {
+        match Race::of(report) {
             Some(race) => {
                 alarm.text = format!("{} {race}", alarm.text);
                 // The earliest versions knew a race only as a plain alarm.
@@ -203,7 +204,7 @@ impl Collector {
                 alarm.aliases.extend(Signature::released_of_race(&race));
                 (alarm.signature, alarm.stacks) = (Signature::of_race(&race), race.stacks);
             }
-            None => self.identify(&mut alarm, &report),
+            None => self.identify(&mut alarm, report),
         }
         if uncaught.is_some() {
             alarm.signature = alarm.signature.into_crash();

@@ -6,36 +6,40 @@
 use cluster::manifest::Manifest;
 use results::evidence::Evidence;
 use results::{Check, CheckVerdict, RunVerdict};
-use serde::Deserialize as _;
+use serde::{Deserialize, Serialize};
 
 use super::progress::availability::AVAILABILITY;
-use super::progress::liveness::LIVENESS;
+use super::progress::liveness::{IS_LATE, LIVENESS};
 use super::progress::{stacks, wait};
 use super::regression::REGRESSION;
 use super::replicas::REPLICAS;
 use super::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
 use crate::history::durability::DURABILITY;
 use crate::signature::Signature;
-use crate::triage::finding::StoredFinding;
 use crate::watch::is_out_of_budget;
 
 /// The stat with the suspect checks of a run.
 const SUSPICIONS: &str = "suspicions";
 
-/// The undecided checks of a run that saw something suspect, each as a finding.
-pub fn suspicions(verdict: &RunVerdict) -> Vec<StoredFinding> {
-    verdict.stats.get(SUSPICIONS).and_then(|it| Vec::deserialize(it).ok()).unwrap_or_default()
+/// An undecided check that saw something suspect.
+#[derive(Serialize, Deserialize)]
+pub struct Suspicion {
+    /// The name under which a known failure can accept it.
+    pub signature: Signature,
+    pub reason: String,
 }
 
-/// The finding under which a known failure can accept an undecided check.
-pub fn suspicion(check: &str, circumstance: Option<&str>, reason: &str) -> StoredFinding {
-    let signature = Signature::of_undecided(check, circumstance, reason);
-    let masked_reason = Some(cluster::secrets::seen::masked(reason)).filter(|it| it != reason);
-    StoredFinding {
-        signature,
-        reason: reason.to_owned(),
-        masked_reason,
-        ..StoredFinding::default()
+impl Suspicion {
+    pub fn new(check: &str, circumstance: Option<&str>, reason: &str) -> Suspicion {
+        Suspicion {
+            signature: Signature::of_undecided(check, circumstance, reason),
+            reason: reason.to_owned(),
+        }
+    }
+
+    /// Those of a run.
+    pub fn all(verdict: &RunVerdict) -> Vec<Suspicion> {
+        verdict.stats.get(SUSPICIONS).and_then(|it| Vec::deserialize(it).ok()).unwrap_or_default()
     }
 }
 
@@ -47,7 +51,7 @@ pub(super) fn add(manifest: &Manifest, verdict: &mut RunVerdict) {
     let open = verdict.checks.iter().filter(is_open);
     let suspect = open.filter(|it| !has_tested_too_little(it, manifest, is_cut_short));
     let all = Vec::from_iter(suspect.map(|check| {
-        suspicion(&check.name, Evidence::of(check).circumstance.as_deref(), &check.reason)
+        Suspicion::new(&check.name, Evidence::of(check).circumstance.as_deref(), &check.reason)
     }));
     if !all.is_empty() {
         verdict.stats.insert(SUSPICIONS.to_owned(), serde_json::json!(all));
@@ -63,6 +67,8 @@ fn has_tested_too_little(check: &Check, manifest: &Manifest, is_cut_short: bool)
         // These quote what they saw, however the run ended.
         "node-contract" | UNEXPECTED_EXIT => false,
         LOG_ALARMS => is_cut_short && Evidence::of(check).circumstance.is_none(),
+        // The system did recover, so only the limit was too short.
+        LIVENESS if check.evidence[IS_LATE] == true => true,
         LIVENESS | REPLICAS | DURABILITY | "upgrade" if wait::is_outage_excused(manifest) => true,
         _ => is_cut_short || is_out_of_budget(check),
     }
@@ -78,10 +84,10 @@ mod tests {
 
     fn suspect(manifest: &Manifest, undecided: &[&str]) -> Vec<String> {
         let checks =
-            undecided.iter().map(|it| Check::new(*it, CheckVerdict::Unknown, "n2 took 7 s; so"));
+            undecided.iter().map(|it| Check::new(it, CheckVerdict::Unknown, "n2 took 7 s; so"));
         let mut verdict = RunVerdict::new("x", checks.collect(), Vec::new());
         add(manifest, &mut verdict);
-        suspicions(&verdict).iter().map(|it| it.signature.check().to_owned()).collect()
+        Suspicion::all(&verdict).iter().map(|it| it.signature.check().to_owned()).collect()
     }
 
     fn completed(late_probes: u64) -> Manifest {

@@ -5,6 +5,7 @@
 
 use std::sync::LazyLock;
 
+use cluster::host::crash_log::LAST_LINE;
 use regex_lite::Regex;
 
 use super::text;
@@ -22,19 +23,26 @@ const EXIT_WORDS: &str = "abort aborted aborting called code crit critical die d
 pub fn of(message: &str, previous: Option<&str>, exit_code: Option<&str>) -> String {
     let is_generic = is_generic(message);
     let mut codes = codes(message);
-    if codes.is_empty() && is_generic {
-        codes.extend(exit_code);
+    if codes.is_empty() {
+        codes.extend(exit_code.filter(|it| is_generic || is_chosen(it)));
     }
 
     // Any line may happen to precede a message that speaks for itself.
     let reason =
         previous.filter(|it| is_generic && is_error(it) || is_fatal(it) && is_fatal(message));
-    codes.extend(reason.into_iter().flat_map(self::codes));
+    let error = previous.filter(|it| is_error(it) && (is_generic || is_fatal(message)));
+    codes.extend(error.into_iter().flat_map(self::codes));
     codes.dedup();
 
     let codes = (!codes.is_empty()).then(|| format!("{CODE}{}", codes.join(", ")));
     let reason = reason.map(|it| format!("{AFTER}{}", text::of(it).replace(['[', ']'], "")));
     Vec::from_iter(codes.into_iter().chain(reason)).join("; ")
+}
+
+/// The detail of an abort without a diagnostic, whose helper may have logged a code last.
+pub fn of_abort(log: &[String]) -> String {
+    let last = log.last().filter(|it| is_generic(it) && !codes(it).is_empty());
+    last.map(|it| of(it, None, None)).unwrap_or_default()
 }
 
 /// Splits the text of a cause from its detail, which is in brackets.
@@ -47,13 +55,26 @@ pub fn split(cause: &str) -> (&str, &str) {
 pub fn codes(message: &str) -> Vec<&str> {
     static CODES: LazyLock<Regex> = LazyLock::new(|| {
         let named = r#"(?i:errno|\b(?:err|error|exit|status|return)?_?code|\bstatus|\brc|os error)["']?[ :=(]{1,3}"#;
-        let called = r"(?i:exit|abort|\berr|\berror|\bret)[(=]|\berror |\bexit ";
+        let called = r"(?i:exit|abort|\berr|\berror|\bret)[(=]|\b(?:[Ee]rror|exit|returned) ";
         let number = r"-?(?:0x[0-9a-fA-F]{1,8}|[0-9]{1,5})";
-        let pattern = format!(r#"(?:{named}|{called})({number})(?:$|[ ,;)\]"]|[.:](?:$| ))"#);
+        let inner = format!(r#"(?:{named}|{called})({number})(?:$|[ ,;)\]"]|[.:](?:$| ))"#);
+        // At the end of a message, a small negative number is a return value.
+        let pattern = format!(
+            r"{inner}|(?:(?:: |\(|\berr )(-[0-9]{{1,3}})\)?|(?i:\berror): ([0-9]{{1,3}}))\.?$"
+        );
         Regex::new(&pattern).expect("a constant pattern")
     });
+    let message = message.trim_end_matches(LAST_LINE);
     let message = &message[..message.floor_char_boundary(text::INPUT_BYTES_MAX)];
-    CODES.captures_iter(message).filter_map(|it| Some(it.get(1)?.as_str())).collect()
+    CODES
+        .captures_iter(message)
+        .filter_map(|it| Some(it.iter().skip(1).flatten().next()?.as_str()))
+        .collect()
+}
+
+/// Whether an exit code says more than that a process has failed, panicked or died of a signal.
+fn is_chosen(exit_code: &str) -> bool {
+    !matches!(exit_code.parse(), Ok(0..=2 | 101 | 128..=192))
 }
 
 fn is_generic(message: &str) -> bool {
@@ -87,6 +108,9 @@ mod tests {
             ("OSError: [Errno 28] No space left", &["28"]),
             ("append at 9 failed with error 17.", &["17"]),
             (r#"{"msg":"sync failed","code":-3,"index":40}"#, &["-3"]),
+            ("fatal: raft stopped: -22", &["-22"]),
+            ("storage failed (-5) [last line]", &["-5"]),
+            ("append returned 4, so fatal error: 22", &["4", "22"]),
             ("12:00:01 ERROR 4711 entry 9 at 0x7f3a00c0 is missing", &[]),
             ("error: 3 is gone; cannot decode 17 bytes", &[]),
             ("status 10.0.0.1:80, error 2023-11-14", &[]),
@@ -99,8 +123,15 @@ mod tests {
     fn the_line_before_counts_only_if_it_gives_the_reason() {
         let detail = |previous, message| of(message, Some(previous), Some("3"));
         assert_eq!(detail("ERROR term 7 fell", "exiting"), "with code 3; after: ERROR term # fell");
-        assert_eq!(detail("[FATAL] no log", "fatal: cannot recover"), "after: FATAL no log");
+        assert_eq!(
+            detail("[FATAL] no log", "fatal: cannot recover"),
+            "with code 3; after: FATAL no log"
+        );
+        assert_eq!(
+            of("fatal: cannot recover", Some("ERROR append: rc=-22"), Some("1")),
+            "with code -22"
+        );
         assert_eq!(detail("INFO elected", "fatal: exit(1)"), "with code 1");
-        assert_eq!(detail("ERROR n2 is slow", "fatal: cannot recover"), "");
+        assert_eq!(detail("ERROR n2 is slow", "fatal: cannot recover"), "with code 3");
     }
 }

@@ -106,13 +106,26 @@ impl Signature {
         Signature::new(&self.check, change(&self.cause)).with_detail(change(&self.detail))
     }
 
-    /// `CHECK: undecided (CIRCUMSTANCE)`. Without a circumstance, the reason's first clause is one.
+    /// `CHECK: undecided (CIRCUMSTANCE)`. Without a circumstance, the reason's first clause is one, and
+    /// the cause of an exit if its further lines quote a log.
     pub(super) fn of_undecided(check: &str, circumstance: Option<&str>, reason: &str) -> Signature {
-        let clause = || {
-            text::of(reason.split("; ").flat_map(|it| it.split(": ")).next().unwrap_or_default())
-        };
-        let circumstance = circumstance.map_or_else(clause, str::to_owned);
-        Signature::of_anomaly(check, "undecided", Some(&seen::masked(&circumstance)))
+        let first = reason.split("; ").flat_map(|it| it.split(": ")).next().unwrap_or_default();
+        let mut clause = text::of(first);
+
+        let log = Vec::from_iter(
+            reason.lines().skip(1).map(|it| it.strip_prefix("  ").unwrap_or(it).to_owned()),
+        );
+        if !log.is_empty() {
+            let exit = Signature::of_exit("exit code 1", &log);
+            if !exit.is_vague() || first.contains("exit code") {
+                clause += exit.to_string().trim_start_matches(CRASH);
+            }
+        }
+        Signature::of_anomaly(
+            check,
+            "undecided",
+            Some(&seen::masked(circumstance.unwrap_or(&clause))),
+        )
     }
 
     /// `CHECK: ANOMALY (REFINEMENT)`. A check with one kind of finding has an empty anomaly.
@@ -141,11 +154,11 @@ impl Signature {
 
         let previous = crash_log::previous_message(log, &message);
         let code = status.strip_prefix("exit code ").and_then(|it| it.split(' ').next());
-        Signature::new(CRASH, text::of(&message)).with_detail(detail::of(
-            &message,
-            previous.as_deref(),
-            code,
-        ))
+        let detail = match message == status && status.starts_with("SIGABRT") {
+            true => detail::of_abort(log),
+            false => detail::of(&message, previous.as_deref(), code),
+        };
+        Signature::new(CRASH, text::of(&message)).with_detail(detail)
     }
 
     /// The signature of a crash with this message.
@@ -171,8 +184,9 @@ impl Signature {
                 .is_some_and(|it| !it.to_lowercase().contains("warn"));
         let offset = crash.offset.map(|it| format!(" [offset {it}]")).unwrap_or_default();
         let cause = text::of(&format!("{} in {}{offset}", crash.signal, crash.place));
+        let detail = if crash.signal == "SIGABRT" { detail::of_abort(log) } else { String::new() };
         (!has_reason && !crash.place.is_empty() && !crash_log::is_distinctive(log, &crash.place))
-            .then(|| Signature::new(CRASH, cause))
+            .then(|| Signature::new(CRASH, cause).with_detail(detail))
     }
 
     /// Whether it has the form of [`Signature::of_crash`].
@@ -307,6 +321,21 @@ impl Signature {
     pub fn without_secrets(&self) -> Option<Signature> {
         let masked = self.is_message().then(|| self.map(seen::masked)).filter(|it| it != self)?;
         Some(Signature { cause: text::of(&masked.cause), ..masked })
+    }
+
+    /// The same, with [`OMITTED`] in place of each secret.
+    #[must_use]
+    pub fn omitting_secrets(&self) -> Signature {
+        self.without_secrets().unwrap_or_else(|| self.clone())
+    }
+
+    /// Like [`Signature::matches`], but [`OMITTED`] stands only for a secret, and not for any text.
+    pub fn accepts(&self, found: &Signature) -> bool {
+        if !self.cause.contains(OMITTED) && !self.detail.contains(OMITTED) {
+            return self.matches(found);
+        }
+        let literal = |it: &Signature| it.map(|text| text.replace(OMITTED, "\0"));
+        literal(self).matches(&literal(&found.omitting_secrets()))
     }
 
     /// The pattern that reports show: a wildcard replaces each secret.

@@ -126,6 +126,28 @@ fn a_written_signature_tells_fatal_errors_apart_and_a_bare_one_matches_all() {
 }
 
 #[test]
+fn an_entry_tells_failed_starts_apart_and_takes_no_other_text_for_a_secret() {
+    let start = |line: &str| {
+        let why = format!(
+            "node n1 ended (exit code 1) before it ever served; the end of its log:\n  up\n  {line}"
+        );
+        Signature::of_undecided(START, None, &why)
+    };
+    let written = Signature::from(start("FATAL no entry 7").to_string());
+    assert_eq!(
+        ["FATAL no entry 9", "FATAL no port"].map(|it| written.accepts(&start(it))),
+        [true, false]
+    );
+
+    let accepts =
+        |found: &str| Signature::from("crash: no login for OMITTED").accepts(&found.into());
+    assert_eq!(
+        ["crash: no login for OMITTED", "crash: no login for root"].map(accepts),
+        [true, false]
+    );
+}
+
+#[test]
 fn an_excerpt_keeps_what_identifies_a_deep_or_chained_crash() {
     let (calls, noise) = ("zap.(*Logger).Panic(0x1)\n\t/z.go:1\n".repeat(15), "bye\n".repeat(5));
     let go = format!(

@@ -5,9 +5,11 @@
 //! together with the entries that match it.
 
 use cluster::nemesis::needs::Steps;
+use cluster::secrets::seen;
 use results::evidence::{Examined, Omitted};
 use serde::{Deserialize, Serialize};
 
+use crate::Suspicion;
 use crate::signature::Signature;
 
 /// A finding of a run: one anomaly of one key or object, one exit, or one alarm.
@@ -37,6 +39,13 @@ pub struct StoredFinding {
     /// For an alarm or a crash: its line of the log, without secrets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub text: Option<String>,
+}
+
+impl From<Suspicion> for StoredFinding {
+    fn from(Suspicion { signature, reason }: Suspicion) -> StoredFinding {
+        let masked_reason = Some(seen::masked(&reason)).filter(|it| *it != reason);
+        StoredFinding { signature, reason, masked_reason, ..StoredFinding::default() }
+    }
 }
 
 impl StoredFinding {

@@ -212,7 +212,7 @@ impl KnownFailure {
     /// Whether the finding has its signature, perhaps on a nearby source line.
     fn names(&self, cause: &StoredFinding) -> bool {
         cause.names().any(|found| {
-            self.pattern.shown_by.iter().any(|own| own.matches(found) || has_moved(own, found))
+            self.pattern.shown_by.iter().any(|own| own.accepts(found) || has_moved(own, found))
         })
     }
 

@@ -94,6 +94,11 @@ impl Criteria {
         tally.vacuous_branches.min((UNTESTED_MAX * tally.counts.runs as f64) as u64)
     }
 
+    /// The number of undecided runs that are exempt from `--max-undecided` because of known failures.
+    pub fn known_suspect_runs(tally: &Tally) -> u64 {
+        tally.suspect_runs.accepted.min((UNTESTED_MAX * tally.counts.runs as f64).ceil() as u64)
+    }
+
     /// Describes the first criterion that is unmet on this day.
     pub fn unmet(self, tally: &Tally, extent: Extent, today: Day) -> Option<String> {
         let Counts { runs, undecided, harness_failed, .. } = tally.counts;
@@ -127,7 +132,7 @@ impl Criteria {
 
         // Some runs test too little by chance, or because a search chose their faults. Those with a
         // known hang have a limit of their own.
-        let known = tally.suspect_runs.accepted.min((UNTESTED_MAX * runs as f64).ceil() as u64);
+        let known = Criteria::known_suspect_runs(tally);
         let exempt = Criteria::searched_runs(tally) + self.ineffective_runs(tally);
         let open = undecided + tally.known_undecided - exempt - known;
         if open as f64 > self.undecided_max * (runs - exempt) as f64 {
@@ -287,7 +292,8 @@ mod tests {
             let mut open = record(0, Unknown, &[]);
             open.undecided = vec!["completed".to_owned()];
             open.suspicions.extend(
-                is_suspect.then(|| judge::suspicion("completed", Some("in spin"), "a loop")),
+                is_suspect
+                    .then(|| judge::Suspicion::new("completed", Some("in spin"), "a loop").into()),
             );
             tally.add(&open, "");
             DEFAULTS.unmet(&tally, extent, Day::of(1 << 40))

@@ -125,6 +125,21 @@ pub fn identify_plain(log: &[String], has_exited: bool) -> Option<String> {
     last.find(is_diagnostic).cloned().or_else(marked)
 }
 
+/// The part of a report from its last Python traceback on, if those are a chain of exceptions. Only the
+/// last of them was not caught.
+pub fn last_of_chain(mut report: &[String]) -> &[String] {
+    while report.first().is_some_and(|it| it.contains("Traceback (")) {
+        let mut messages = (1..report.len()).filter(|at| !is_frame(&report[*at])).skip(1);
+        match (messages.next(), messages.next()) {
+            (Some(link), Some(next)) if starts_with_any(&report[link], PYTHON_CHAIN) => {
+                report = &report[next..]
+            }
+            _ => break,
+        }
+    }
+    report
+}
+
 /// The message before the one that identifies an exit, unless that has a stack trace or a panic's prefix.
 pub fn previous_message(log: &[String], message: &str) -> Option<String> {
     let lines = plain(log);

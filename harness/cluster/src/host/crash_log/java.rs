@@ -32,8 +32,8 @@ const CHECKERS: [&str; 9] = [
     "Checks",
 ];
 /// Lower-case words of a handler of uncaught exceptions: any handler's, and those of ZooKeeper,
-/// Cassandra, Elasticsearch, Hadoop and Kafka's `ShutdownableThread`.
-const DEATHS: [&str; 11] = [
+/// Cassandra and Elasticsearch.
+const DEATHS: [&str; 9] = [
     "uncaught exception",
     "uncaught error",
     "uncaught throwable",
@@ -41,11 +41,12 @@ const DEATHS: [&str; 11] = [
     "thread died",
     "exception occurred from thread",
     "unrecoverable error, from thread",
-    "exception in thread",
+    "exception in thread thread[",
     "fatal error in thread",
-    "] threw an e",
-    "]: error due to",
 ];
+/// Those of Hadoop and of Kafka's `ShutdownableThread`. In mid-sentence, they say nothing of a thread.
+const FINAL_DEATHS: [&str; 3] =
+    ["] threw an exception.", "] threw an error.  shutting down now...", "]: error due to"];
 /// Lower-case stems of the messages of a shutdown.
 const SHUTDOWN: [&str; 6] = ["shut", "stop", "clos", "terminat", "abort", "interrupt"];
 /// Those that mean the whole process, and not a connection or a role.
@@ -69,7 +70,7 @@ pub fn exception(line: &str) -> Option<&str> {
     let is_qualified =
         class.rsplit_once('.').is_some_and(|it| it.1.starts_with(char::is_uppercase));
     let is_usual = ["Exception", "Error"].iter().any(|it| class.ends_with(it));
-    (is_name && (is_qualified || is_usual)).then_some(text)
+    (is_name && (is_qualified || is_usual || of_handler(line).is_some())).then_some(text)
 }
 
 /// What follows the words of the JVM's own handler. Other output may precede them in the line.
@@ -103,7 +104,11 @@ fn ends_thread(previous: &str, line: &str) -> bool {
         return false;
     }
     let previous = previous.to_lowercase();
-    of_handler(line).is_some() || DEATHS.iter().any(|it| previous.contains(it))
+    // Kafka's logger appends its own name in parentheses.
+    let message = previous.trim_end().rsplit_once(" (").map_or(previous.trim_end(), |it| it.0);
+    of_handler(line).is_some()
+        || DEATHS.iter().any(|it| previous.contains(it))
+        || FINAL_DEATHS.iter().any(|it| message.ends_with(it))
 }
 
 /// The class and method of a frame. Logback appends the jar, and a class loader or module may precede it.

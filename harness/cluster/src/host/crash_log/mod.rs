@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 pub use fatal::{has_crashed, is_crash};
 pub use identity::{
-    LAST_LINE, continues, identify, identify_first, identify_plain, is_distinctive,
+    LAST_LINE, continues, identify, identify_first, identify_plain, is_distinctive, last_of_chain,
     previous_message, released, released_first,
 };
 pub use memory_fault::{is_memory_fault, signal_of};

@@ -9,9 +9,15 @@ use super::{PANIC_PREFIXES, Race, java};
 /// Python prints a traceback at most this many lines after the words that say whose it is.
 const HEADER_LINES: u32 = 8;
 
-/// Python's words for a dead thread of `_thread`, and for a dead task of asyncio.
-const PYTHON_DEATHS: [&str; 2] =
-    ["Exception ignored in thread started by", "Task exception was never retrieved"];
+/// Lower-case words before the traceback of an error that no code of a Python program has caught:
+/// those of `_thread`, of asyncio, and of a hook.
+const PYTHON_DEATHS: [&str; 5] = [
+    "exception ignored in thread started by",
+    "task exception was never retrieved",
+    "exception in callback ",
+    "unhandled exception",
+    "uncaught exception",
+];
 /// Those of Ruby's threads, and of Node.js's promises.
 const OTHER_DEATHS: [&str; 2] =
     ["terminated with exception (report_on_exception", "UnhandledPromiseRejectionWarning: Error"];
@@ -21,22 +27,33 @@ const SANITIZERS: [&str; 3] =
 /// The last words of a C or C++ process, and a shell's words for them.
 const PROCESS_DEATHS: [&str; 4] =
     [": Assertion `", "terminate called ", "Segmentation fault", "Aborted (core dumped)"];
-/// What a thread gets if a shutdown interrupts it, or closes its connection or its channel.
-const DISCONNECTIONS: [&str; 15] = [
+/// What a thread gets if a shutdown interrupts it, or closes its connection or its channel: parts of
+/// the names of error types, and lower-case messages.
+const DISCONNECTION_TYPES: [&str; 10] = [
     "Interrupt",
     "Closed",
     "RejectedExecution",
     "Cancel",
-    "java.net.",
-    "EOFException",
-    "EOFError",
-    "UnexpectedEof",
-    "Connection reset",
-    "Connection refused",
-    "Broken pipe",
-    "Bad file descriptor",
-    "RecvError",
-    "SendError",
+    "EOF",
+    "Socket",
+    "Connect",
+    "BrokenPipe",
+    "Recv",
+    "Send",
+];
+const DISCONNECTIONS: [&str; 13] = [
+    "connection reset",
+    "connection refused",
+    "broken pipe",
+    "bad file descriptor",
+    "unexpectedeof",
+    "stream closed",
+    "closed file",
+    "closed network connection",
+    "context canceled",
+    ": interrupted",
+    "value: closed",
+    "value: disconnected",
     "after interpreter shutdown",
 ];
 
@@ -83,13 +100,15 @@ impl UncaughtReader {
     fn kind_of(&self, line: &str) -> Option<Uncaught> {
         let has = |markers: &[&str]| markers.iter().any(|it| line.contains(it));
         let is_python = self.header_lines > 0 && line.contains("Traceback (most recent call last)");
-        let is_rust = line.contains(" panicked at ") && line.contains("thread '");
+        let is_rust = line
+            .split_once("panicked at ")
+            .is_some_and(|(before, after)| before.contains("thread '") || after.contains(".rs:"));
 
         if is_python || is_rust || has(&OTHER_DEATHS) || has(&SANITIZERS) || is_undefined(line) {
             Some(Uncaught::Error)
         } else if Race::is_suggested(line) || line.contains("ERROR: LeakSanitizer: ") {
             Some(Uncaught::Hazard)
-        } else if has(&PROCESS_DEATHS) || is_go_panic(line) {
+        } else if has(&PROCESS_DEATHS) || PANIC_PREFIXES.iter().any(|it| line.starts_with(it)) {
             Some(Uncaught::Process)
         } else {
             None
@@ -108,18 +127,25 @@ impl Uncaught {
 
 /// Whether an error says that a thread was interrupted, or lost its connection or its channel.
 pub fn is_disconnection(error: &str) -> bool {
-    let is_defect = || names_fault(error) || error.to_lowercase().contains("assert");
-    DISCONNECTIONS.iter().any(|it| error.contains(it)) && !is_defect()
+    let lower = error.to_lowercase();
+    let is_defect = names_fault(error) || lower.contains("assert");
+    let mut types = error
+        .split(|it: char| !it.is_alphanumeric())
+        .filter(|it| it.ends_with("Exception") || it.ends_with("Error"));
+    let has_type = types.any(|name| DISCONNECTION_TYPES.iter().any(|it| name.contains(it)));
+
+    (has_type || DISCONNECTIONS.iter().any(|it| lower.contains(it))) && !is_defect
 }
 
 /// The JVM quotes the name of the thread, and Python does not.
 fn is_python_header(line: &str) -> bool {
     let of_threading = line.contains("Exception in thread ") && line.trim_end().ends_with(':');
-    of_threading || PYTHON_DEATHS.iter().any(|it| line.contains(it))
+    let may_be_other = line.contains("xception");
+    of_threading || may_be_other && PYTHON_DEATHS.iter().any(|it| line.to_lowercase().contains(it))
 }
 
 fn is_go_panic(line: &str) -> bool {
-    PANIC_PREFIXES.iter().any(|prefix| line.starts_with(prefix))
+    line.starts_with("panic: ") || line.starts_with("fatal error: ")
 }
 
 /// UndefinedBehaviorSanitizer prints `FILE:LINE:COLUMN: runtime error: …`. Go's logger puts no column
@@ -156,6 +182,10 @@ mod tests {
     fn every_error_that_ends_a_thread_is_a_report() {
         for log in [
             "thread 'a' (7) panicked at a.rs:1:2:\ngap",
+            "ERROR panicked at src/a.rs:1:2:\ngap",
+            "Exception in thread \"a\" Store$Corrupt: gap",
+            "ERROR [Fetcher-0]: Error due to (kafka.server.Fetcher)\njava.io.IOException",
+            &format!("ERROR:root:Uncaught exception in thread a\n{TRACEBACK}"),
             "Exception in thread \"a\" org.opentest4j.AssertionFailedError: 1\n\tat a.B.c(B.java:3)",
             "Exception in thread \"a\" java.lang.StackOverflowError",
             "ERROR Uncaught exception in thread a\njava.lang.NullPointerException",
@@ -179,6 +209,9 @@ mod tests {
             "12:30:05: runtime error: index out of range [3] with length 0",
             "http: panic serving 10.0.0.1:7: runtime error: gap",
             "WARN the peer panicked at startup",
+            "WARN Caught exception in thread worker-1, retrying\njava.io.IOException",
+            "WARN Task [sync] threw an exception, will retry\njava.io.IOException",
+            "WARN request [17]: error due to a timeout\njava.io.IOException",
         ] {
             assert_eq!(reports(log), [], "{log}");
         }
@@ -200,5 +233,22 @@ mod tests {
             |call: &str| ["panic: gap", "", "goroutine 1 [running]:", call].map(String::from);
         assert!(Uncaught::was_caught(&panic("runtime/debug.Stack()")));
         assert!(!Uncaught::was_caught(&panic("main.apply()")));
+    }
+
+    #[test]
+    fn a_disconnection_is_known_by_its_type_or_by_its_exact_words() {
+        for error in [
+            "java.io.IOException: Stream closed",
+            "ConnectionAbortedError",
+            "panic: context canceled",
+            "`Err` value: RecvError",
+        ] {
+            assert!(is_disconnection(error), "{error}");
+        }
+        for error in
+            ["the index fell in state Closed", "Interrupt received", "AssertionError: Broken pipe"]
+        {
+            assert!(!is_disconnection(error), "{error}");
+        }
     }
 }

@@ -18,8 +18,9 @@ use serde::{Deserialize, Serialize};
 
 use super::message::ExitStatus;
 use super::{family, fds};
+use crate::host::stop_signal::is_orderly;
 
-/// A state change of the node's main process. Each is one datagram to the guardian.
+/// A state change of the node's main process, or the end of an orphan. Each is one datagram to the guardian.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Report {
     /// Always the first report. `host_pid` is the pid in the harness's namespace.
@@ -30,6 +31,8 @@ pub(super) enum Report {
     Stopped,
     Continued,
     Exited(ExitStatus),
+    /// A process whose parent had exited died of a signal that no shutdown explains.
+    OrphanCrashed(ExitStatus),
 }
 
 impl Report {
@@ -81,7 +84,14 @@ fn reap(guardian: Pid, main: i32, reports: &UnixDatagram) {
 
     while let Ok(change) = wait(changes) {
         match change {
-            Some((pid, _)) if Some(pid.as_raw_pid()) != main => {}
+            Some((pid, status)) if Some(pid.as_raw_pid()) != main => {
+                if status.signaled() {
+                    let status = std::process::ExitStatus::from_raw(status.as_raw()).into();
+                    if !is_orderly(status) {
+                        Report::OrphanCrashed(status).send(reports);
+                    }
+                }
+            }
             Some((_, status)) if status.stopped() => Report::Stopped.send(reports),
             Some((_, status)) if status.continued() => Report::Continued.send(reports),
             Some((_, status)) => {

@@ -2,8 +2,8 @@
 //!
 //! Clients fail over, so the history hides such a node. A refusal alone proves nothing, because in
 //! many systems only a leader serves. Then the nodes serve one after the other, and a node refuses
-//! once it has been replaced. So a node is suspect only while several others take turns at serving,
-//! and none of those refuses in between.
+//! once it has been replaced. So a node is suspect only if several others have taken turns at serving
+//! with no refusal in between, and they serve nearly all that they are asked.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,9 +14,11 @@ use protocol::NodeId;
 const TURNS_MIN: u32 = 8;
 /// A node is reported after this many refusals in a row since the last heal.
 const REFUSALS_MIN: u64 = 5;
-/// If nodes that serve begin to refuse this often after the last heal, they do so by design, for
-/// example because each key has a leader of its own.
-const INTERRUPTIONS_MAX: u32 = 20;
+/// A node serves steadily if it refuses at most one request in this many. One that serves only the
+/// keys that it leads refuses more.
+const REQUESTS_PER_REFUSAL: u64 = 5;
+/// After this many responses since the last heal, it is clear whether several nodes serve steadily.
+const RESPONSES_MAX: u64 = 100;
 
 #[derive(Default)]
 pub struct Refusals {
@@ -32,49 +34,70 @@ pub struct Refusals {
 #[derive(Default)]
 struct Requests {
     /// The nodes that have served them at any time.
-    nodes: BTreeMap<NodeId, Streak>,
+    nodes: BTreeMap<NodeId, Responses>,
     /// The nodes that have served since one of them refused, the latest first.
     serving: Vec<NodeId>,
     /// The changes of the first of those.
     turns: u32,
-    /// Whether several nodes have ever served at the same time.
+    /// Whether several nodes have served at the same time: ever, and since the last heal.
     have_overlapped: bool,
-    /// How often `serving` was cleared since the last heal.
-    interruptions: u32,
+    overlap_again: bool,
 }
 
-/// A node's refusals since it last served.
+/// A node's responses. The counts begin at the last heal.
 #[derive(Clone, Copy, Default)]
-struct Streak {
-    has_refused: bool,
-    since_heal: u64,
+struct Responses {
+    was_last_refusal: bool,
+    served: u64,
+    refused: u64,
+    refused_in_a_row: u64,
 }
 
 impl Requests {
     fn served(&mut self, node: &NodeId) {
-        self.nodes.insert(node.clone(), Streak::default());
+        let own = self.nodes.entry(node.clone()).or_default();
+        *own = Responses { served: own.served + 1, refused: own.refused, ..Responses::default() };
+
         if self.serving.first() != Some(node) {
             self.turns += u32::from(!self.serving.is_empty());
             self.serving.retain(|it| it != node);
             self.serving.insert(0, node.clone());
         }
-        self.have_overlapped |= self.turns >= TURNS_MIN;
+        self.overlap_again |= self.turns >= TURNS_MIN;
+        self.have_overlapped |= self.overlap_again;
     }
 
-    fn refused(&mut self, node: &NodeId, is_healed: bool) {
-        if let Some(streak) = self.nodes.get_mut(node) {
-            streak.has_refused = true;
-            streak.since_heal += u64::from(is_healed);
+    fn refused(&mut self, node: &NodeId) {
+        if let Some(own) = self.nodes.get_mut(node) {
+            own.was_last_refusal = true;
+            own.refused += 1;
+            own.refused_in_a_row += 1;
         }
         if self.serving.contains(node) {
             (self.serving, self.turns) = (Vec::new(), 0);
-            self.interruptions += u32::from(is_healed);
         }
     }
 
-    /// Whether every node that served these requests can be expected to serve them again.
-    fn are_served_anywhere(&self) -> bool {
-        self.have_overlapped && self.interruptions < INTERRUPTIONS_MAX
+    fn heal(&mut self, must_serve: impl Fn(&NodeId) -> bool) {
+        self.nodes.retain(|node, _| must_serve(node));
+        for own in self.nodes.values_mut() {
+            *own = Responses { was_last_refusal: own.was_last_refusal, ..Responses::default() };
+        }
+        (self.serving, self.turns, self.overlap_again) = (Vec::new(), 0, false);
+    }
+
+    /// Whether several nodes have served them steadily, and at the same time, since the last heal.
+    fn are_served_by_several(&self) -> bool {
+        let is_steady = |it: &&Responses| {
+            it.served > 0 && it.refused * REQUESTS_PER_REFUSAL <= it.served + it.refused
+        };
+        self.overlap_again && self.nodes.values().filter(is_steady).count() > 1
+    }
+
+    /// Whether that is so, or may yet turn out to be.
+    fn may_be_served_by_several(&self) -> bool {
+        let responses: u64 = self.nodes.values().map(|it| it.served + it.refused).sum();
+        self.have_overlapped && responses < RESPONSES_MAX || self.are_served_by_several()
     }
 }
 
@@ -86,7 +109,7 @@ impl Refusals {
                 requests.served(node);
                 self.recovered.extend(self.is_healed.then(|| node.clone()));
             }
-            Response::Refused => requests.refused(node, self.is_healed),
+            Response::Refused => requests.refused(node),
             // The failure detector follows timeouts.
             Response::NotAsked | Response::Silent => {}
         }
@@ -95,18 +118,18 @@ impl Refusals {
     /// Notes the last heal, after which only some nodes must serve.
     pub fn heal(&mut self, must_serve: impl Fn(&NodeId) -> bool) {
         self.is_healed = true;
-        for requests in [&mut self.reads, &mut self.writes] {
-            requests.nodes.retain(|node, _| must_serve(node));
-            (requests.serving, requests.turns) = (Vec::new(), 0);
-        }
+        self.reads.heal(&must_serve);
+        self.writes.heal(&must_serve);
     }
 
     /// The nodes that have yet to show that they serve again.
     pub fn awaited(&self) -> BTreeSet<&NodeId> {
         let all = [&self.reads, &self.writes].into_iter();
-        let nodes =
-            all.filter(|it| self.is_healed && it.are_served_anywhere()).flat_map(|it| &it.nodes);
-        let missing = nodes.filter(|(node, it)| it.has_refused || !self.recovered.contains(node));
+        let nodes = all
+            .filter(|it| self.is_healed && it.may_be_served_by_several())
+            .flat_map(|it| &it.nodes);
+        let missing =
+            nodes.filter(|(node, it)| it.was_last_refusal || !self.recovered.contains(node));
         missing.map(|(node, _)| node).collect()
     }
 
@@ -114,13 +137,17 @@ impl Refusals {
     pub fn suspects(&self) -> Vec<RefusingNode> {
         let mut all = Vec::new();
         for (requests, are_writes) in [(&self.reads, false), (&self.writes, true)] {
-            if requests.turns < TURNS_MIN || !requests.are_served_anywhere() {
+            if !self.is_healed || !requests.are_served_by_several() {
                 continue;
             }
-            for (node, streak) in
-                requests.nodes.iter().filter(|(_, it)| it.since_heal >= REFUSALS_MIN)
+            for (node, own) in
+                requests.nodes.iter().filter(|(_, it)| it.refused_in_a_row >= REFUSALS_MIN)
             {
-                all.push(RefusingNode { node: node.clone(), are_writes, count: streak.since_heal });
+                all.push(RefusingNode {
+                    node: node.clone(),
+                    are_writes,
+                    count: own.refused_in_a_row,
+                });
             }
         }
         all
@@ -163,6 +190,8 @@ mod tests {
         let everywhere = "123".repeat(4);
         assert_eq!(after(&everywhere, &"13b".repeat(5)), [["n2"], ["n2"]]);
         assert_eq!(after(&everywhere, &format!("2{}", "13b".repeat(6))), [["n2"], ["n2"]]);
+        let busy = format!("{}a", "13b".repeat(9));
+        assert_eq!(after(&everywhere, &format!("{}1", busy.repeat(40))), [["n2"], ["n2"]]);
         assert_eq!(after(&everywhere, "13"), [&NONE[..], &["n2"]]);
         assert_eq!(after(&everywhere, &format!("{}2", "13b".repeat(9))), [NONE, NONE]);
     }
@@ -173,6 +202,9 @@ mod tests {
         for after_heal in ["1bc".repeat(30), changing, sharded] {
             assert_eq!(after("222b111a333", &after_heal), [NONE, NONE], "{after_heal}");
         }
+        let lucky = format!("{}{}", "13".repeat(5), "1c3ab13b".repeat(30));
+        assert_eq!(after(&"123".repeat(4), &lucky), [NONE, NONE]);
+
         // A witness has never served.
         assert_eq!(after("13b", &"13b".repeat(9)), [NONE, NONE]);
     }

@@ -34,7 +34,7 @@ impl Excuses {
 
     /// Whether one applies to the report at this offset of the log. `message` identifies its error.
     pub fn cover(&self, kind: Uncaught, offset: u64, report: &[String], message: &str) -> bool {
-        let is_allowed = |it: &String| message.contains(it) || report[0].contains(it);
+        let is_allowed = |it: &String| has_words(message, it) || has_words(&report[0], it);
         if self.allowed.iter().any(is_allowed) || Uncaught::was_caught(report) {
             return true;
         }
@@ -50,6 +50,18 @@ impl Excuses {
         let error = message.rsplit_once(" in ").map_or(message, |(error, _)| error);
         self.shutdowns.iter().any(|it| it.covers(offset)) && crash_log::is_disconnection(error)
     }
+}
+
+/// Whether a text has these words, and not only their letters. A capital begins a word of a class's name.
+fn has_words(text: &str, words: &str) -> bool {
+    text.match_indices(words).any(|(at, _)| {
+        let (before, after) = (&text[..at], &text[at + words.len()..]);
+        let is_split_before =
+            before.ends_with(char::is_alphabetic) && words.starts_with(char::is_lowercase);
+        let is_split_after =
+            after.starts_with(char::is_lowercase) && words.ends_with(char::is_alphabetic);
+        !is_split_before && !is_split_after
+    })
 }
 
 #[cfg(test)]
@@ -75,8 +87,20 @@ mod tests {
         for log in [PANIC, python, &died_of("a.Broken: gap")] {
             let allowing =
                 |text: &str| verdict(log, |it| it.internal.allow_uncaught = vec![text.into()]);
-            assert_eq!(["gap", "AssertionError"].map(allowing), [Valid, Violation], "{log}");
+            assert_eq!(
+                ["gap", "ap", "AssertionError"].map(allowing),
+                [Valid, Violation, Violation],
+                "{log}"
+            );
         }
+        let chained = format!(
+            "{python}\nDuring handling of the above exception, another exception occurred:\n\n{}",
+            python.split_once('\n').unwrap().1.replace("log.Gap: gap", "KeyError: 7")
+        );
+        assert_eq!(
+            verdict(&chained, |it| it.internal.allow_uncaught = vec!["gap".into()]),
+            Violation
+        );
         assert_eq!(verdict(python.split_once('\n').unwrap().1, |_| ()), Valid);
     }
 

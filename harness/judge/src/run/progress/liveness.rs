@@ -28,6 +28,9 @@ pub const LIVENESS: &str = "liveness";
 /// A field of the check's evidence, set if every node was running at the end of the recovery.
 pub const WERE_ALL_RUNNING: &str = "were_all_running";
 
+/// A field of its evidence, set if the only symptom is a recovery after the limit.
+pub const IS_LATE: &str = "is_late";
+
 /// The symptoms after the last heal.
 pub fn report(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) -> Report {
     let mut symptoms = Vec::from_iter(unfinished_step(manifest));
@@ -59,7 +62,11 @@ pub fn report(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) -
     for (node, conditions) in &shortfall.undecided {
         let reason = format!("{}; the wait lasted {waited_s:.1} s", conditions.join("; "));
         let scope = node.clone().map_or(Scope::Unknown, Scope::Node);
-        symptoms.push(Symptom::unproven(manifest, scope, LIVENESS, reason).with_advice(
+        let mut symptom = Symptom::unproven(manifest, scope, LIVENESS, reason);
+        if shortfall.is_only_late {
+            symptom.found = symptom.found.with_details(json!({ IS_LATE: true }));
+        }
+        symptoms.push(symptom.with_advice(
             "`whitewater logs` has the output of the nodes and the commands. Raise --recovery-limit \
              for a slow system. A backup must answer requests, if only with an error. With test \
              commands, a node that fails `commands.ready` is a violation.",

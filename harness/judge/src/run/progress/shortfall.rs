@@ -36,6 +36,8 @@ pub struct Shortfall {
     pub(super) undecided: BTreeMap<Option<NodeId>, Vec<String>>,
     /// The operation kinds with too few attempts for a verdict.
     pub untried: Vec<String>,
+    /// Whether all of it succeeded, but only after the recovery limit.
+    pub(super) is_only_late: bool,
 }
 
 impl Shortfall {
@@ -70,6 +72,7 @@ impl Shortfall {
             // If no command ever worked, the run is vacuous instead.
             let had_worked = manifest.internal.commands.as_ref().is_some_and(|it| it.worked > 0);
             if service.is_late {
+                shortfall.is_only_late = true;
                 shortfall
                     .add_undecided("the nodes served again only after the recovery limit".into());
             } else if had_worked && has_faults && service.served_again.is_empty() {

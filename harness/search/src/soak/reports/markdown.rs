@@ -419,7 +419,11 @@ pub fn headline(summary: &Summary) -> String {
         );
     }
 
-    let exempt = short + summary.ineffective_runs;
+    if summary.known_suspect_runs > 0 {
+        let _ = write!(text, ", {} undecided for known reasons", runs(summary.known_suspect_runs));
+    }
+
+    let exempt = short + summary.ineffective_runs + summary.known_suspect_runs;
     if summary.undecided > exempt {
         let share = 100.0 * (summary.undecided - exempt) as f64 / (summary.runs - exempt) as f64;
         let most = 100.0 * summary.undecided_max;

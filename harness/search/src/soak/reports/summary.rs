@@ -135,7 +135,10 @@ pub struct Summary {
     pub known_text: Option<String>,
     #[serde(skip)]
     pub known_source: Option<PathBuf>,
-    /// Whether it accepts more than that file does.
+    /// The undecided runs that known failures accept.
+    #[serde(skip)]
+    pub known_suspect_runs: u64,
+    /// Whether `known_text` accepts more than `known_source` does.
     #[serde(skip)]
     pub has_edits: bool,
     pub cells: Vec<CellSummary>,
@@ -416,6 +419,7 @@ impl Summary {
             table: Vec::new(),
             known_file: None,
             known_text: updated(&tally.known().text, &edits, now_unix_ms).filter(|_| is_night),
+            known_suspect_runs: Criteria::known_suspect_runs(tally),
             has_edits: !edits.is_empty(),
             known_source: tally.known().path.clone(),
             change: ChangeSummary::new(plan, tally, criteria, outcome),

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster::manifest::Manifest;
 use cluster::nemesis::needs::Need;
+use judge::Suspicion;
 use judge::signature::START;
 use judge::triage::finding::StoredFinding;
 use judge::{OK_UNDER_FAULTS, signature};
@@ -168,7 +169,8 @@ pub fn record_in(
         RunResult::NeverServed(why) | RunResult::Unsupported(why) => {
             let undecided = vec![START.to_owned()];
             let is_suspect = matches!(result, RunResult::NeverServed(_));
-            let suspicions = Vec::from_iter(is_suspect.then(|| judge::suspicion(START, None, why)));
+            let suspicions =
+                Vec::from_iter(is_suspect.then(|| Suspicion::new(START, None, why).into()));
             return Record { undecided, suspicions, ..place.record(Overall::Unknown, why.clone()) };
         }
     };
@@ -202,7 +204,7 @@ pub fn record_in(
             .map(|(source, _)| source.clone())
             .collect(),
         hang: verdict.checks.iter().find_map(hang_of),
-        suspicions: judge::suspicions(verdict),
+        suspicions: Suspicion::all(verdict).into_iter().map(Into::into).collect(),
         exercised: coverage.map(|it| it.counts),
         p99_ms: number("latency_ms_p99"),
         outage_ms: number("outage_ms"),

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use judge::signature::Signature;
 use judge::triage::known::{Day, Known};
 
+use super::Tally;
 use super::groups::{RunSet, add_to};
 use crate::soak::store::log::Record;
 
@@ -19,14 +20,19 @@ pub struct SuspectRuns {
     pub accepted: u64,
 }
 
+impl Tally {
+    pub(super) fn add_suspicions(&mut self, record: &Record, cell_name: &str) {
+        for (entry, signature) in self.suspect_runs.add(record, &self.night.known, cell_name) {
+            let accepted = self.accepted.entry(entry).or_default();
+            accepted.runs += 1;
+            *accepted.signatures.entry(signature).or_default() += 1;
+        }
+    }
+}
+
 impl SuspectRuns {
     /// Adds a run, and returns the known failures that name its suspicions.
-    pub fn add(
-        &mut self,
-        record: &Record,
-        known: &Known,
-        cell_name: &str,
-    ) -> Vec<(usize, Signature)> {
+    fn add(&mut self, record: &Record, known: &Known, cell_name: &str) -> Vec<(usize, Signature)> {
         let mut named = Vec::new();
         // The entry of one of the run's failures may list the check in `may_violate`.
         let findings = Vec::from_iter(record.suspicions.iter().chain(&record.causes));

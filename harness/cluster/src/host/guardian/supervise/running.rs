@@ -43,6 +43,8 @@ pub(super) struct Running {
     reports: UnixDatagram,
     state: State,
     main_exit: Option<ExitStatus>,
+    /// The crash of a server whose wrapper had died of the stop signal.
+    crash_in_shutdown: Option<ExitStatus>,
     stop_signal: Signal,
     /// Whether SIGKILL was sent.
     killed: bool,
@@ -62,6 +64,7 @@ impl Running {
             reports: spawned.reports,
             state: State::Running,
             main_exit: None,
+            crash_in_shutdown: None,
             stop_signal: Signal::from_named_raw(start.stop_signal.number()).unwrap_or(Signal::TERM),
             killed: false,
             terminated: false,
@@ -172,6 +175,9 @@ impl Running {
         while let Some(report) = Report::receive(&self.reports) {
             match (report, self.state) {
                 (Report::Exited(status), _) => self.main_exit = Some(status),
+                (Report::OrphanCrashed(status), _) if self.terminated => {
+                    self.crash_in_shutdown.get_or_insert(status);
+                }
                 (Report::Stopped, State::Running) if !self.killed => {
                     let is_current = Process::read(self.pid).is_some_and(|it| it.state == 'T');
                     events.extend(is_current.then(|| self.stopped('T', false, 0)));
@@ -220,7 +226,7 @@ impl Running {
             node: self.node.clone(),
             incarnation: self.incarnation,
             pid: self.pid,
-            status,
+            status: self.crash_in_shutdown.unwrap_or(status),
             by_us: self.terminated || (self.killed && status == KILLED),
             descendants_killed: self.victims.len() as u32,
             descendants_lingering: lingering as u32,
