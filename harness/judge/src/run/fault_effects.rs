@@ -82,21 +82,26 @@ pub fn skipped_faults(scenario: &Settings, faults: &[FaultEvent]) -> Vec<String>
     skipped_among(scenario, faults, |_| true)
 }
 
-/// The same for the faults that the user wrote, all of which the run must inject.
-pub fn skipped_written_faults(scenario: &Settings, faults: &[FaultEvent]) -> Vec<String> {
-    skipped_among(scenario, faults, |script| script.id.is_none())
+/// The same for the faults that the run must inject.
+pub fn skipped_required_faults(scenario: &Settings, faults: &[FaultEvent]) -> Vec<String> {
+    skipped_among(scenario, faults, |script| is_required(scenario, script))
 }
 
-/// The same for the faults that whitewater recorded or generated, to which it gives an `id`. They
-/// aim at a moment that another run need not have.
-pub fn skipped_generated_faults(scenario: &Settings, faults: &[FaultEvent]) -> Vec<String> {
-    skipped_among(scenario, faults, |script| script.id.is_some())
+/// The same for the others.
+pub fn skipped_optional_faults(scenario: &Settings, faults: &[FaultEvent]) -> Vec<String> {
+    skipped_among(scenario, faults, |script| !is_required(scenario, script))
+}
+
+/// A fault that whitewater recorded or generated has an `id`, and aims at a moment that another run need
+/// not have. Random faults may take the node or the moment of any scripted one.
+fn is_required(scenario: &Settings, script: &ScriptedFault) -> bool {
+    script.id.is_none() && scenario.faults.iter().all(|it| it == "none")
 }
 
 fn skipped_among(
     scenario: &Settings,
     faults: &[FaultEvent],
-    is_selected: fn(&ScriptedFault) -> bool,
+    is_selected: impl Fn(&ScriptedFault) -> bool,
 ) -> Vec<String> {
     let skips: BTreeMap<u64, &FaultEvent> =
         faults.iter().filter(|it| it.op == results::FaultOp::Skip).map(|it| (it.id, it)).collect();

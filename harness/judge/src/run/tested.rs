@@ -193,7 +193,7 @@ impl Records<'_> {
             let advice =
                 "Correct the fault, its time or its trigger, or give the trigger a `patience`.";
             let skipped =
-                fault_effects::skipped_written_faults(&self.manifest.scenario, self.faults);
+                fault_effects::skipped_required_faults(&self.manifest.scenario, self.faults);
             omissions.extend(skipped.into_iter().map(|reason| Omission { reason, advice }));
         }
         if !omissions.is_empty() || !is_unreported || self.manifest.quirks().no_service_evidence {
@@ -311,7 +311,7 @@ impl Records<'_> {
 
     fn not_covered(&self, shortfall: &Shortfall) -> Vec<String> {
         let scenario = &self.manifest.scenario;
-        let mut limits = fault_effects::skipped_generated_faults(scenario, self.faults);
+        let mut limits = fault_effects::skipped_optional_faults(scenario, self.faults);
         if self.manifest.internal.has_partial_episodes {
             limits.push(
                 "the parts of targeted tests that did not take place (see episodes.json)".into(),
@@ -481,8 +481,13 @@ mod tests {
         let (id, mut faults) = (results::script::SCRIPT_IDS, kill());
         faults.push(FaultEvent::new(id.into(), 0, FaultOp::Skip, "pause-one"));
 
-        for (id, expected) in [(None, CheckVerdict::Unknown), (Some(id), CheckVerdict::Valid)] {
+        for (id, random, expected) in [
+            (None, "none", CheckVerdict::Unknown),
+            (Some(id), "none", CheckVerdict::Valid),
+            (None, "kill", CheckVerdict::Valid),
+        ] {
             let mut manifest = cluster::testing::manifest();
+            manifest.scenario.faults = vec![random.to_owned()];
             let script = serde_json::json!({ "kind": "pause-one", "id": id });
             manifest.scenario.fault = vec![serde_json::from_value(script).unwrap()];
             assert_eq!(vacuity(&manifest, &faults, false).verdict, expected);
