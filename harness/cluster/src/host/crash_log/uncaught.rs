@@ -9,16 +9,17 @@ use super::{PANIC_PREFIXES, Race, java};
 /// Python prints a traceback at most this many lines after the words that say whose it is.
 const HEADER_LINES: u32 = 8;
 
-/// Lower-case words before the traceback of an error that no code of a Python program has caught:
-/// those of `_thread`, of asyncio, and of a hook.
-const PYTHON_DEATHS: [&str; 5] = [
-    "exception ignored in thread started by",
-    "task exception was never retrieved",
-    "exception in callback ",
-    "unhandled exception",
-    "uncaught exception",
+const TRACEBACK: &str = "Traceback (most recent call last)";
+/// What `_thread` and asyncio print before the traceback of an error that no code has caught.
+const PYTHON_DEATHS: [&str; 2] = [" in thread started by", "Task exception was never retrieved"];
+/// A traceback begins in the function that caught the error. In these it has escaped a thread, a
+/// callback or a child process, whatever words a hook of the program puts before it.
+const PYTHON_CATCHERS: [[&str; 2]; 3] = [
+    ["/threading.py", "in _bootstrap_inner"],
+    ["/asyncio/events.py", "in _run"],
+    ["/multiprocessing/process.py", "in _bootstrap"],
 ];
-/// Those of Ruby's threads, and of Node.js's promises.
+/// What Ruby prints for a thread, and Node.js for a promise.
 const OTHER_DEATHS: [&str; 2] =
     ["terminated with exception (report_on_exception", "UnhandledPromiseRejectionWarning: Error"];
 /// The sanitizers whose reports prove undefined behaviour. [`Race`] reads those of races.
@@ -27,21 +28,40 @@ const SANITIZERS: [&str; 3] =
 /// The last words of a C or C++ process, and a shell's words for them.
 const PROCESS_DEATHS: [&str; 4] =
     [": Assertion `", "terminate called ", "Segmentation fault", "Aborted (core dumped)"];
-/// What a thread gets if a shutdown interrupts it, or closes its connection or its channel: parts of
-/// the names of error types, and lower-case messages.
-const DISCONNECTION_TYPES: [&str; 10] = [
-    "Interrupt",
-    "Closed",
-    "RejectedExecution",
-    "Cancel",
-    "EOF",
-    "Socket",
-    "Connect",
-    "BrokenPipe",
-    "Recv",
-    "Send",
+/// What a thread gets if a shutdown interrupts it, or closes its connection or its channel: the ends
+/// of the names of error types, and lower-case messages.
+const DISCONNECTION_TYPES: &[&str] = &[
+    // Java
+    "AsynchronousCloseException",
+    "CancellationException",
+    "CancelledKeyException",
+    "ClosedByInterruptException",
+    "ClosedChannelException",
+    "ClosedException",
+    "ClosedSelectorException",
+    "ConnectException",
+    "EOFException",
+    "InterruptedException",
+    "InterruptedIOException",
+    "RejectedExecutionException",
+    "SocketException",
+    "SocketTimeoutException",
+    // Python
+    "BrokenPipeError",
+    "CancelledError",
+    "ConnectionAbortedError",
+    "ConnectionError",
+    "ConnectionRefusedError",
+    "ConnectionResetError",
+    "EOFError",
+    "InterruptedError",
+    "KeyboardInterrupt",
+    // Rust
+    "ChannelClosed",
+    "RecvError",
+    "SendError",
 ];
-const DISCONNECTIONS: [&str; 13] = [
+const DISCONNECTIONS: &[&str] = &[
     "connection reset",
     "connection refused",
     "broken pipe",
@@ -52,6 +72,11 @@ const DISCONNECTIONS: [&str; 13] = [
     "closed network connection",
     "context canceled",
     ": interrupted",
+    "server closed",
+    "terminating connection due to administrator command",
+    "is shutting down",
+    "value: cancel",
+    "joinerror::cancelled",
     "value: closed",
     "value: disconnected",
     "after interpreter shutdown",
@@ -75,6 +100,8 @@ pub struct UncaughtReader {
     previous: String,
     /// For how many more lines a Python traceback would be that of a dead thread.
     header_lines: u32,
+    /// Whether the latest thread's header has been reported, and its catcher is still to come.
+    awaits_catcher: bool,
 }
 
 impl UncaughtReader {
@@ -83,9 +110,13 @@ impl UncaughtReader {
         let found = match java::uncaught(&self.previous, line) {
             Some(trace) if trace.contains("native thread") => Some((Uncaught::Hazard, trace)),
             Some(trace) => Some((Uncaught::Error, trace)),
+            None if self.is_new_escape(line) => {
+                Some((Uncaught::Error, format!("{}\n{line}", self.previous.trim_end())))
+            }
             None => self.kind_of(line).map(|kind| (kind, line.to_owned())),
         };
 
+        self.awaits_catcher |= is_thread_header(line);
         self.header_lines = match found {
             Some(_) => 0,
             None if is_python_header(line) => HEADER_LINES,
@@ -97,9 +128,19 @@ impl UncaughtReader {
         found
     }
 
+    /// Whether the line is the first frame of an uncaught error that had no header.
+    fn is_new_escape(&mut self, line: &str) -> bool {
+        let is_catcher = |[file, function]: &[&str; 2]| {
+            line.trim_end().ends_with(function) && line.contains(file)
+        };
+        PYTHON_CATCHERS.iter().any(is_catcher)
+            && self.previous.contains(TRACEBACK)
+            && !std::mem::take(&mut self.awaits_catcher)
+    }
+
     fn kind_of(&self, line: &str) -> Option<Uncaught> {
         let has = |markers: &[&str]| markers.iter().any(|it| line.contains(it));
-        let is_python = self.header_lines > 0 && line.contains("Traceback (most recent call last)");
+        let is_python = self.header_lines > 0 && line.contains(TRACEBACK);
         let is_rust = line
             .split_once("panicked at ")
             .is_some_and(|(before, after)| before.contains("thread '") || after.contains(".rs:"));
@@ -129,19 +170,20 @@ impl Uncaught {
 pub fn is_disconnection(error: &str) -> bool {
     let lower = error.to_lowercase();
     let is_defect = names_fault(error) || lower.contains("assert");
-    let mut types = error
-        .split(|it: char| !it.is_alphanumeric())
-        .filter(|it| it.ends_with("Exception") || it.ends_with("Error"));
-    let has_type = types.any(|name| DISCONNECTION_TYPES.iter().any(|it| name.contains(it)));
+    let mut words = error.split(|it: char| !it.is_alphanumeric());
+    let has_type = words.any(|word| DISCONNECTION_TYPES.iter().any(|it| word.ends_with(it)));
 
     (has_type || DISCONNECTIONS.iter().any(|it| lower.contains(it))) && !is_defect
 }
 
 /// The JVM quotes the name of the thread, and Python does not.
+fn is_thread_header(line: &str) -> bool {
+    line.contains("Exception in thread ") && line.trim_end().ends_with(':')
+}
+
 fn is_python_header(line: &str) -> bool {
-    let of_threading = line.contains("Exception in thread ") && line.trim_end().ends_with(':');
-    let may_be_other = line.contains("xception");
-    of_threading || may_be_other && PYTHON_DEATHS.iter().any(|it| line.to_lowercase().contains(it))
+    line.contains("xception")
+        && (is_thread_header(line) || PYTHON_DEATHS.iter().any(|it| line.contains(it)))
 }
 
 fn is_go_panic(line: &str) -> bool {
@@ -173,6 +215,9 @@ mod tests {
     const TRACEBACK: &str =
         "Traceback (most recent call last):\n  File \"a.py\", line 1\nKeyError: 7";
 
+    const ESCAPED: &str = "Traceback (most recent call last):\n  File \"/lib/threading.py\", line 9, \
+        in _bootstrap_inner\n    self.run()\nKeyError: 7";
+
     fn reports(log: &str) -> Vec<Uncaught> {
         let mut reader = UncaughtReader::default();
         log.lines().filter_map(|line| Some(reader.read(line)?.0)).collect()
@@ -185,7 +230,9 @@ mod tests {
             "ERROR panicked at src/a.rs:1:2:\ngap",
             "Exception in thread \"a\" Store$Corrupt: gap",
             "ERROR [Fetcher-0]: Error due to (kafka.server.Fetcher)\njava.io.IOException",
-            &format!("ERROR:root:Uncaught exception in thread a\n{TRACEBACK}"),
+            &format!("ERROR:root:a hook's own words\n{ESCAPED}"),
+            &format!("Exception in thread a:\n{ESCAPED}"),
+            &format!("Exception in thread a:\n{TRACEBACK}\n\nDuring handling of the above\n\n{ESCAPED}"),
             "Exception in thread \"a\" org.opentest4j.AssertionFailedError: 1\n\tat a.B.c(B.java:3)",
             "Exception in thread \"a\" java.lang.StackOverflowError",
             "ERROR Uncaught exception in thread a\njava.lang.NullPointerException",
@@ -204,6 +251,8 @@ mod tests {
     fn an_error_that_was_caught_is_none() {
         for log in [
             &format!("ERROR:root:a request failed\n{TRACEBACK}"),
+            &format!("ERROR:root:Unhandled exception in compaction, will retry\n{TRACEBACK}"),
+            &format!("ERROR:root:Exception in callback on_change, ignoring\n{TRACEBACK}"),
             "WARN a request failed\njava.lang.AssertionError\n\tat a.B.c(B.java:3)",
             "main.go:12: runtime error: index out of range [3] with length 0",
             "12:30:05: runtime error: index out of range [3] with length 0",
@@ -242,11 +291,13 @@ mod tests {
             "ConnectionAbortedError",
             "panic: context canceled",
             "`Err` value: RecvError",
+            "KeyboardInterrupt",
+            "FATAL http: Server closed",
         ] {
             assert!(is_disconnection(error), "{error}");
         }
         for error in
-            ["the index fell in state Closed", "Interrupt received", "AssertionError: Broken pipe"]
+            ["the index fell in state Closed", "Interrupt received", "SenderStateCorruptException", "AssertionError: Broken pipe"]
         {
             assert!(!is_disconnection(error), "{error}");
         }
