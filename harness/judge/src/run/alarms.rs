@@ -269,7 +269,7 @@ pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<C
 
     // Scan only the entrypoint's lines. Test commands quote the errors of nodes in their output,
     // and are judged by their exit status instead.
-    if manifest.internal.commands.is_some() && !manifest.quirks().no_service_evidence {
+    if manifest.internal.commands.is_some() {
         let find = |text: &str| alarms(text).or(crash_log::is_panic(text).then_some(0));
         scan(&CLIENT_PROGRAM.into(), &format!("{ENTRYPOINT}#0: "), &find, None);
     }

@@ -272,8 +272,6 @@ fn lost_registers(source: &HistorySource) -> HashSet<Option<String>> {
 /// Which findings could disappear if a killed command had recorded all its operations.
 enum Doubts {
     None,
-    /// An old run did not record enough to tell.
-    All,
     After {
         /// The lines that the history had before the first killed command began.
         lines: u64,
@@ -287,9 +285,6 @@ impl Doubts {
         if has_all_operations(manifest) {
             return Doubts::None;
         }
-        if manifest.quirks().no_service_evidence {
-            return Doubts::All;
-        }
 
         let bytes = manifest.internal.commands.as_ref().and_then(|it| it.history_bytes_before_kill);
         let bytes = bytes.filter(|_| manifest.outcome == RunOutcome::Completed).unwrap_or(0);
@@ -297,7 +292,7 @@ impl Doubts {
     }
 
     fn may_explain(&self, finding: &Finding) -> bool {
-        let Doubts::After { lines, lost } = self else { return matches!(self, Doubts::All) };
+        let Doubts::After { lines, lost } = self else { return false };
         let anomaly = finding.signature.anomaly();
         match finding.check.name.as_str() {
             "unique-ids" | "long-fork" | "causal-reverse" | "echo" => false,
@@ -326,18 +321,12 @@ fn lines_within(source: &HistorySource, bytes: u64) -> u64 {
 }
 
 /// The counts for `vacuity`. Unlike an operation, one command may span all faults.
-pub fn tally(
-    manifest: &Manifest,
-    results: &CommandResults,
-    activity: &Activity,
-    tally: Tally,
-) -> Tally {
+pub fn tally(results: &CommandResults, activity: &Activity, tally: Tally) -> Tally {
     let has_worked = results.worked.min(1);
-    let is_under_faults = activity.overlaps_faults || manifest.quirks().no_service_evidence;
     Tally {
         ok: results.worked.max(tally.ok),
         ok_invoked_after_first_effect: tally.ok_under_faults.max(has_worked),
-        ok_under_faults: tally.ok_under_faults.max(has_worked.min(is_under_faults.into())),
+        ok_under_faults: tally.ok_under_faults.max(has_worked.min(activity.overlaps_faults.into())),
         ..tally
     }
 }

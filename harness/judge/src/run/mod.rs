@@ -187,7 +187,7 @@ impl RunJudge<'_> {
                 if let Some(results) = &manifest.internal.commands {
                     judged.checks = commands::history_checks(run, manifest, options);
                     judged.checks.push(commands::exits(results));
-                    judged.tally = commands::tally(manifest, results, activity, judged.tally);
+                    judged.tally = commands::tally(results, activity, judged.tally);
                 }
                 checks.extend(judged.checks);
                 damage.require_history(&run.history(), checks);
@@ -196,11 +196,7 @@ impl RunJudge<'_> {
                     let is_whole = manifest.outcome == RunOutcome::Completed
                         && lost_history.is_none()
                         && judged.extent == Extent::Whole;
-                    // Old runs also count the operations of the recovery phase.
-                    let counts = match manifest.quirks().no_service_evidence {
-                        false => (activity.ok_in_test, activity.invoked_in_test),
-                        true => (judged.tally.ok, judged.tally.invoked),
-                    };
+                    let counts = (activity.ok_in_test, activity.invoked_in_test);
                     checks.push(ok_fraction::check(min, counts, is_whole));
                 }
 

@@ -5,8 +5,6 @@
 //! and the system served again after the last heal. The first three are the check `vacuity`, and the
 //! last is `liveness`. The rule is the same for every kind of client. Smaller omissions do not change
 //! the verdict, but are listed as not covered.
-//!
-//! A run without [`Service`] predates parts of the rule, and is judged without them.
 
 use std::collections::BTreeSet;
 
@@ -196,7 +194,7 @@ impl Records<'_> {
                 fault_effects::skipped_required_faults(&self.manifest.scenario, self.faults);
             omissions.extend(skipped.into_iter().map(|reason| Omission { reason, advice }));
         }
-        if !omissions.is_empty() || !is_unreported || self.manifest.quirks().no_service_evidence {
+        if !omissions.is_empty() || !is_unreported {
             return omissions;
         }
 
@@ -249,14 +247,8 @@ impl Records<'_> {
 
     /// The kinds of operation that failed at least this often, and never succeeded.
     fn unserved(&self, failures_min: u64) -> impl Iterator<Item = &Kind> {
-        let (manifest, parts) = (self.manifest, parts::of(self.manifest));
         self.activity.kinds.iter().filter(move |kind| {
-            let may_be_unsupported = if manifest.quirks().no_service_evidence {
-                parts[kind.part].model == "cas-register"
-            } else {
-                manifest.untested.contains(&kind.name)
-            };
-            let is_exempt = may_be_unsupported || self.has_commands();
+            let is_exempt = self.manifest.untested.contains(&kind.name) || self.has_commands();
             kind.succeeded() == 0 && kind.failed() >= failures_min && !is_exempt
         })
     }
@@ -293,7 +285,7 @@ impl Records<'_> {
 
     /// The first workload that attempted writes, none of which succeeded.
     fn workload_without_writes(&self) -> Option<String> {
-        if self.manifest.quirks().no_service_evidence || self.has_commands() {
+        if self.has_commands() {
             return None;
         }
 
@@ -393,50 +385,38 @@ mod tests {
         }
     }
 
-    /// Judges a run twice: as an old run without `Service`, and as a current run.
-    fn judged(kinds: Vec<Kind>, faults: &[FaultEvent], change: fn(&mut Manifest)) -> [Tested; 2] {
+    fn judged(kinds: Vec<Kind>, faults: &[FaultEvent], change: fn(&mut Manifest)) -> Tested {
         let activity = &Activity { kinds, ..Activity::default() };
-        [None, Some(Service::default())].map(|service| {
-            let mut manifest = cluster::testing::manifest();
-            (manifest.internal.service, manifest.model.name) = (service, "cas-register".into());
-            change(&mut manifest);
-            let history = Some((Tally { ok: 100, ..Tally::default() }, Extent::Whole));
-            judge(&Records {
-                manifest: &manifest,
-                faults,
-                activity,
-                history,
-                are_nodes_silent: false,
-            })
-        })
+        let mut manifest = cluster::testing::manifest();
+        manifest.internal.service = Some(Service::default());
+        change(&mut manifest);
+        let history = Some((Tally { ok: 100, ..Tally::default() }, Extent::Whole));
+        judge(&Records { manifest: &manifest, faults, activity, history, are_nodes_silent: false })
     }
 
-    fn are_valid(all: [Tested; 2]) -> [bool; 2] {
-        all.map(|it| it.vacuity.unwrap().verdict == CheckVerdict::Valid)
+    fn is_valid(tested: Tested) -> bool {
+        tested.vacuity.unwrap().verdict == CheckVerdict::Valid
     }
 
     #[test]
-    fn a_new_run_needs_a_successful_write_and_an_old_one_keeps_its_verdict() {
+    fn a_run_needs_a_successful_write() {
         let read = || kind("read", 100, 0, 0);
         for (kinds, expected) in [
-            (vec![read()], [true, true]),
-            (vec![read(), kind("write", 1, 0, 99), kind("cas", 0, 50, 0)], [true, true]),
-            (vec![read(), kind("write", 0, 0, 1), kind("cas", 0, 50, 0)], [true, false]),
-            (vec![read(), kind("write", 9, 0, 0), kind("cas", 0, 0, 20)], [true, false]),
+            (vec![read()], true),
+            (vec![read(), kind("write", 1, 0, 99), kind("cas", 0, 50, 0)], true),
+            (vec![read(), kind("write", 0, 0, 1), kind("cas", 0, 50, 0)], false),
+            (vec![read(), kind("write", 9, 0, 0), kind("cas", 0, 0, 20)], false),
         ] {
-            assert_eq!(are_valid(judged(kinds, &[], |_| {})), expected);
+            assert_eq!(is_valid(judged(kinds, &[], |_| {})), expected);
         }
         let without_cas = vec![kind("write", 9, 0, 0), kind("cas", 0, 0, 20)];
-        assert_eq!(
-            are_valid(judged(without_cas, &[], |it| it.untested.push("cas".into()))),
-            [true; 2]
-        );
+        assert!(is_valid(judged(without_cas, &[], |it| it.untested.push("cas".into()))));
     }
 
     #[test]
-    fn a_new_run_whose_faults_were_all_skipped_is_vacuous() {
+    fn a_run_whose_faults_were_all_skipped_is_vacuous() {
         let skipped = [FaultEvent::new(0, 0, FaultOp::Skip, "partition-one")];
-        assert_eq!(are_valid(judged(Vec::new(), &skipped, |_| {})), [true, false]);
+        assert!(!is_valid(judged(Vec::new(), &skipped, |_| {})));
     }
 
     #[test]
@@ -453,11 +433,10 @@ mod tests {
             });
             manifest.model.name = "queue".into();
         };
-        let verdicts = |failed| {
-            judged(vec![kind("enqueue", 0, 0, failed)], &[], stuck)
-                .map(|it| it.liveness.symptoms.len())
+        let symptoms = |failed| {
+            judged(vec![kind("enqueue", 0, 0, failed)], &[], stuck).liveness.symptoms.len()
         };
-        assert_eq!([19, 20].map(verdicts), [[1; 2], [0; 2]]);
+        assert_eq!([19, 20].map(symptoms), [1, 0]);
     }
 
     /// The log of a kill that took effect.

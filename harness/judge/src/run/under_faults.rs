@@ -28,7 +28,7 @@ pub fn scripted_ids(scenario: &Settings) -> impl Iterator<Item = u64> {
 /// The period under faults; `None` if no fault took effect. It spans the drawn faults, or the
 /// scripted faults if no drawn fault took effect.
 pub fn times(manifest: &Manifest, faults: &[FaultEvent]) -> Option<FaultTimes> {
-    let first_effect_ns = beginning_ns(manifest, faults.iter())?;
+    let first_effect_ns = first_injection_ns(faults.iter())?;
     let (from_ns, to_ns) =
         drawn_span(manifest, faults).or_else(|| span(manifest, faults.iter()))?;
     Some(FaultTimes { first_effect_ns, from_ns, to_ns })
@@ -40,7 +40,7 @@ pub fn starved(manifest: &Manifest, faults: &[FaultEvent], ok: u64) -> Option<St
     let length = Duration::from_millis(to_ns.saturating_sub(from_ns) / 1_000_000);
     let effective =
         BTreeSet::from_iter(faults.iter().filter(|it| it.shows_effect()).map(|it| it.id));
-    let has_many = !manifest.quirks().no_service_evidence && effective.len() >= FAULTS_MIN;
+    let has_many = effective.len() >= FAULTS_MIN;
     // The workload `api` pauses in order to compare a state across a restart.
     let has_compared = manifest.internal.states.as_ref().is_some_and(|it| it.across_recoveries > 0);
 
@@ -71,17 +71,6 @@ pub fn first_injection_ns<'a>(events: impl Iterator<Item = &'a FaultEvent> + Clo
     events.filter(|it| effective.contains(&it.id)).map(|it| it.time).min()
 }
 
-/// When the period under faults begins. Old runs count from the first record of an effect.
-fn beginning_ns<'a>(
-    manifest: &Manifest,
-    events: impl Iterator<Item = &'a FaultEvent> + Clone,
-) -> Option<u64> {
-    match manifest.quirks().no_service_evidence {
-        false => first_injection_ns(events),
-        true => results::vacuity::first_effect_ns(events),
-    }
-}
-
 /// From the first effect to the last heal, or to the last injection in a run that was cut short.
 /// The span ends at the time limit at the latest: a fault that is healed later was only extended to
 /// wait for its effect, and the cluster was otherwise healed.
@@ -89,7 +78,7 @@ fn span<'a>(
     manifest: &Manifest,
     events: impl Iterator<Item = &'a FaultEvent> + Clone,
 ) -> Option<(u64, u64)> {
-    let (from_ns, limit_ns) = (beginning_ns(manifest, events.clone())?, time_limit_ns(manifest));
+    let (from_ns, limit_ns) = (first_injection_ns(events.clone())?, time_limit_ns(manifest));
     let changes = events.filter(|event| matches!(event.op, FaultOp::Inject | FaultOp::Heal));
     Some((from_ns, changes.map(|event| event.time.min(limit_ns)).fold(from_ns, u64::max)))
 }

@@ -232,7 +232,9 @@ mod tests {
             "ERROR [Fetcher-0]: Error due to (kafka.server.Fetcher)\njava.io.IOException",
             &format!("ERROR:root:a hook's own words\n{ESCAPED}"),
             &format!("Exception in thread a:\n{ESCAPED}"),
-            &format!("Exception in thread a:\n{TRACEBACK}\n\nDuring handling of the above\n\n{ESCAPED}"),
+            &format!(
+                "Exception in thread a:\n{TRACEBACK}\n\nDuring handling of the above\n\n{ESCAPED}"
+            ),
             "Exception in thread \"a\" org.opentest4j.AssertionFailedError: 1\n\tat a.B.c(B.java:3)",
             "Exception in thread \"a\" java.lang.StackOverflowError",
             "ERROR Uncaught exception in thread a\njava.lang.NullPointerException",
@@ -296,9 +298,12 @@ mod tests {
         ] {
             assert!(is_disconnection(error), "{error}");
         }
-        for error in
-            ["the index fell in state Closed", "Interrupt received", "SenderStateCorruptException", "AssertionError: Broken pipe"]
-        {
+        for error in [
+            "the index fell in state Closed",
+            "Interrupt received",
+            "SenderStateCorruptException",
+            "AssertionError: Broken pipe",
+        ] {
             assert!(!is_disconnection(error), "{error}");
         }
     }
