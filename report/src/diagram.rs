@@ -85,22 +85,26 @@ fn label(call: &Call) -> String {
 #[cfg(test)]
 mod tests {
     use results::CheckVerdict;
-    use serde_json::json;
+    use serde_json::{Value as Json, json};
 
     use super::*;
 
-    fn check(operations: &[&str], lines: &[Vec<u64>], marked: u64) -> Check {
-        let evidence = json!({ "operations": operations, "lines": lines, "order": lines, "marked": marked, "method": "search" });
+    fn call(process: i64, f: &str, input: Option<&str>, outcome: &str) -> Json {
+        json!({ "process": process, "f": f, "key": "k1", "input": input, "outcome": outcome, "note": "at n2" })
+    }
+
+    fn check(calls: &[Json], lines: &[Vec<u64>], marked: u64) -> Check {
+        let evidence = json!({ "calls": calls, "lines": lines, "order": lines, "marked": marked, "method": "search" });
         Check::new("linearizable", CheckVerdict::Violation, "").with_evidence(evidence)
     }
 
     #[test]
     fn a_stale_read_is_drawn_and_marked() {
         let operations = [
-            r#"line 1-2: process 5 write key "k1" 90 -> ok [1.1505 to 1.1532 s at n2; entry 55]"#,
-            r#"line 3-6: process 12 cas key "k1" [90,92] -> ok"#,
-            r#"line 4-5: process 5 read key "k1" -> 94"#,
-            r#"line 7-9: process 5 read key "k1" -> 90"#,
+            call(5, "write", Some("90"), "ok"),
+            call(12, "cas", Some("[90,92]"), "ok"),
+            call(5, "read", None, "94"),
+            call(5, "read", None, "90"),
         ];
         let lines =
             lines(&check(&operations, &[vec![1, 2], vec![3, 6], vec![4, 5], vec![7, 9]], 3));
@@ -115,8 +119,7 @@ mod tests {
 
     #[test]
     fn an_oversized_counterexample_has_no_diagram() {
-        let long = "line 1-2: process 5 write 1 -> ok";
-        let many: Vec<&str> = vec![long; 9];
+        let many = vec![call(5, "write", Some("1"), "ok"); 9];
         let places: Vec<Vec<u64>> = (0..9).map(|at| vec![at * 2 + 1, at * 2 + 2]).collect();
         assert_eq!(lines(&check(&many, &places, 8)), None);
         assert!(

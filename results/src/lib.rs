@@ -56,7 +56,6 @@ pub mod vacuity;
 pub mod verdict;
 pub mod window;
 
-mod compat;
 mod error;
 mod json_file;
 mod lines;
@@ -65,8 +64,6 @@ mod time_scan;
 mod toml_file;
 mod trigger;
 
-#[expect(deprecated, reason = "the released paths")]
-pub use compat::names::{carried, excused, sightings};
 pub use date::Date;
 pub use error::Error;
 pub use fault_log::{FaultEvent, FaultOp};

@@ -9,6 +9,8 @@ use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
 
+use crate::Check;
+
 /// The maximum length of a value in a [`Call`], in characters. The operation's sentence has the
 /// full value.
 const VALUE_CHARS: usize = 400;
@@ -377,9 +379,9 @@ impl Evidence {
         self.places.iter().map(|it| &it.node).chain(&self.nodes).chain(recorded)
     }
 
-    /// Reads the fields that `json` has.
-    pub(crate) fn of_json(json: &Json) -> Evidence {
-        Evidence { records: parsed(json), ..Evidence::of_fields(json) }
+    /// The fields that the evidence of a check has.
+    pub fn of(check: &Check) -> Evidence {
+        Evidence { records: parsed(&check.evidence), ..Evidence::of_fields(&check.evidence) }
     }
 
     /// Whether this field must be written even if it is null or empty.
@@ -394,7 +396,7 @@ impl Evidence {
 
 /// The summary of a witness. `claim` states the event's role in the violation, and `action` states
 /// what the node did.
-pub(crate) fn summary(node: &NodeId, claim: &str, action: Option<&str>) -> String {
+fn summary(node: &NodeId, claim: &str, action: Option<&str>) -> String {
     match action {
         Some(action) if claim.len() < TERSE_BYTES && claim != action => {
             format!("{node} {action} ({claim})")
