@@ -126,10 +126,6 @@ pub trait Generator: Send {
     /// Called during the final phase, once the nodes have had their time to converge.
     fn expire(&mut self) {}
 
-    /// Makes the final reads also look for what earlier reads have returned. It is called before the
-    /// first operation, except in the replay of a run that did not do so.
-    fn confirm_reads(&mut self) {}
-
     /// Whether [`last`](Self::last) also supplies the final operations of a script, in place of
     /// [`look`](Self::look). It must then depend on [`completed`](Self::completed) alone.
     fn finishes_scripts(&self) -> bool {
@@ -367,11 +363,6 @@ impl Generators {
     /// [`Generator::expire`].
     pub fn expire(&mut self, client: usize) {
         self.part(client).0.expire();
-    }
-
-    /// [`Generator::confirm_reads`] of all workloads.
-    pub fn confirm_reads(&mut self) {
-        self.parts.iter_mut().for_each(|(_, part)| part.confirm_reads());
     }
 
     /// [`Generator::replica_keys`] of all workloads.

@@ -36,8 +36,8 @@ pub(crate) struct Transactions {
     last: Option<Vec<Vec<u64>>>,
     /// Acknowledged values by key name, because a script may use any key.
     acknowledged: HashMap<Json, Vec<Json>>,
-    /// What reads have returned, by key name; `None` unless the final reads must confirm that.
-    observed: Option<HashMap<Json, HashSet<Json>>>,
+    /// What reads have returned, by key name. The final reads must confirm that.
+    observed: HashMap<Json, HashSet<Json>>,
     /// The keys of both, in the order in which they were added.
     written_keys: Vec<Json>,
     /// The keys and values of indeterminate writes to registers.
@@ -62,7 +62,7 @@ impl Transactions {
             names,
             last: None,
             acknowledged: HashMap::new(),
-            observed: None,
+            observed: HashMap::new(),
             written_keys: Vec::new(),
             indeterminate: HashSet::new(),
             convergence: None,
@@ -125,7 +125,7 @@ impl Transactions {
     }
 
     fn is_written(&self, key: &Json) -> bool {
-        self.acknowledged.contains_key(key) || self.observed.iter().any(|it| it.contains_key(key))
+        self.acknowledged.contains_key(key) || self.observed.contains_key(key)
     }
 
     /// Records what the final reads must reflect of a committed transaction.
@@ -142,9 +142,9 @@ impl Transactions {
                 Json::Array(elements) => &elements[..],
                 value => std::slice::from_ref(value),
             };
-            if let Some(observed) = self.observed.as_mut().filter(|_| !values.is_empty()) {
+            if !values.is_empty() {
                 self.written_keys.extend(is_new.then(|| key.clone()));
-                observed.entry(key.clone()).or_default().extend(values.iter().cloned());
+                self.observed.entry(key.clone()).or_default().extend(values.iter().cloned());
             }
         }
     }
@@ -156,7 +156,7 @@ impl Transactions {
         let acknowledged = self.acknowledged.get(key);
         if self.appends() {
             let shown: HashSet<&Json> = result.as_array().into_iter().flatten().collect();
-            let observed = self.observed.iter().filter_map(|it| it.get(key)).flatten();
+            let observed = self.observed.get(key).into_iter().flatten();
             return acknowledged
                 .into_iter()
                 .flatten()
@@ -267,10 +267,6 @@ impl Generator for Transactions {
         self.convergence.iter_mut().for_each(|it| it.reads.is_expired = true);
     }
 
-    fn confirm_reads(&mut self) {
-        self.observed = Some(HashMap::new());
-    }
-
     fn probe(&self) -> AnyRequest {
         request(&reads([self.names.spare()].into_iter()).value)
     }
@@ -307,7 +303,6 @@ mod tests {
         let nodes = &["n1".into(), "n2".into()];
         let common = Common { settings, keys: Keys::Text, nodes, has_stale_reads: true };
         let mut generator = common.begin(&[named("list-append")], 0).unwrap();
-        generator.confirm_reads();
         let shows = |list: Json| Outcome::Ok(json!([["r", "x", list]]));
         assert!(!generator.is_unconfirmed(&shows(json!([]))));
 

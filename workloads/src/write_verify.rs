@@ -38,8 +38,8 @@ pub(crate) struct WriteVerify {
     /// The value of the contended key at each node.
     contended: BTreeMap<String, Json>,
     rounds: u32,
-    /// The keys that all nodes were asked for again; `None` if that is never done.
-    reread: Option<BTreeSet<u64>>,
+    /// The keys that all nodes were asked for again.
+    reread: BTreeSet<u64>,
     /// Whether the last completed read lacks a write, or contradicts another node.
     is_unconfirmed: bool,
 }
@@ -55,7 +55,7 @@ impl WriteVerify {
             is_last: false,
             contended: BTreeMap::new(),
             rounds: 0,
-            reread: None,
+            reread: BTreeSet::new(),
             is_unconfirmed: false,
         })
     }
@@ -92,7 +92,7 @@ impl WriteVerify {
 
         // A node that had the key may have lost it since, which is a loss and no divergence.
         let is_missing = self.is_unconfirmed && self.finals.is_expired && key != CONTENDED;
-        if is_missing && self.reread.as_mut().is_some_and(|it| it.insert(key)) {
+        if is_missing && self.reread.insert(key) {
             self.finals.read_everywhere(&[key]);
         }
     }
@@ -170,10 +170,6 @@ impl Generator for WriteVerify {
         self.finals.is_expired = true;
     }
 
-    fn confirm_reads(&mut self) {
-        self.reread = Some(BTreeSet::new());
-    }
-
     fn probe(&self) -> AnyRequest {
         self.request(0, &self.read(CONTENDED, None))
     }
@@ -230,7 +226,6 @@ mod tests {
         let nodes = &["n1".into(), "n2".into()];
         let common = Common { settings, keys: Keys::Text, nodes, has_stale_reads: true };
         let mut generator = common.begin(&[named(NAME)], 0).unwrap();
-        generator.confirm_reads();
         let write = Operation { f: "write", key: Some("w7".into()), value: 7.into() };
         generator.completed(0, &write, &Outcome::Ok(7.into()));
 

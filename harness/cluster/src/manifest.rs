@@ -6,7 +6,6 @@
 mod breach;
 mod hangs;
 mod host;
-mod quirks;
 mod quorum;
 mod rejections;
 mod service;
@@ -26,7 +25,6 @@ use workloads::Keys;
 pub use breach::BreachKind;
 pub use hangs::{Silence, Silences, Stack, UnfinishedStep};
 pub use host::{Entry, Host, Interface, Listing};
-pub use quirks::Quirks;
 pub use quorum::Quorum;
 pub use rejections::REJECTIONS;
 pub use service::{
@@ -95,10 +93,10 @@ pub struct Internal {
     /// The commit of whitewater, if it was known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
-    /// The version of the schedule; absent in old runs, and in their replays.
+    /// The version of the schedule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<u32>,
-    /// The `name` in the system file; absent in old runs.
+    /// The `name` in the system file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub system_name: Option<String>,
     /// What `shrink` measured, if the scenario came from its file.
@@ -107,7 +105,7 @@ pub struct Internal {
     /// The type of the clients' keys; absent in old runs, which used strings.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<Keys>,
-    /// The files and programs that the run depends on; absent in old runs.
+    /// The files and programs that the run depends on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inputs: Option<Inputs>,
     /// How each workload's history is checked; empty if `model` suffices.
@@ -139,12 +137,6 @@ pub struct Internal {
     /// The version of the digest; absent for version 1 in old runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest_format: Option<u32>,
-    /// Whether the random faults include stalls, which old runs lack even with `all`.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub draws_stalls: bool,
-    /// Message faults applied to the declared UDP ports.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub draws_datagram_faults: bool,
     /// Whether kills discard state by design: the system is not durable, or does not promise to
     /// survive the power loss of this run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -185,14 +177,10 @@ pub struct Internal {
     /// The kind of each item of `breaches`. Empty in old runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub breach_kinds: Vec<BreachKind>,
-    /// In traced lockstep: what must be equal for the seed to repeat. Absent in old runs, whose
-    /// programs saw the host's paths and environment, and had unaligned stacks.
+    /// In traced lockstep: what must be equal for the seed to repeat.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub repeats_with: Option<String>,
-    /// In traced lockstep: whether programs saw a fixed mount table, cgroup and `/sys`.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub hides_computer: bool,
-    /// In traced lockstep; absent in old runs.
+    /// In traced lockstep.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<Box<Host>>,
     /// The options that differ from their defaults, each as a sentence.
@@ -201,33 +189,6 @@ pub struct Internal {
     /// The system file's known bugs of the version under test.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub known_bugs: Vec<OpenBug>,
-    /// Whether polling threads and slow ports are awaited; see [`Quirks`].
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub awaits_events: bool,
-    /// Whether the recovery awaits ports and health checks under every workload; see [`Quirks`].
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub surveys_nodes: bool,
-    /// Whether the final comparison awaits an unavailable replica; see [`Quirks`].
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub awaits_replicas: bool,
-    /// Whether the workload `api` compares blank lines; see [`Quirks`].
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub compares_blank_lines: bool,
-    /// Whether transactions are checked for convergence and staleness; see [`Quirks`].
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub checks_convergence: bool,
-    /// Whether the tracer keys its draws; see [`Quirks`].
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub keys_draws: bool,
-    /// Whether loops of clock reads yield with a prime period; see [`Quirks`].
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub staggers_yields: bool,
-    /// Whether faults take the leader from events if nodes have no `status`; see [`Quirks`].
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub follows_elections: bool,
-    /// Whether a blocked link drops ACKs, and faults take daemons into account; see [`Quirks`].
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub drops_acks: bool,
     /// From the heal of each real-time partition until TCP had retransmitted, if a check needs it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub backoffs: Vec<std::ops::Range<u64>>,
@@ -248,12 +209,9 @@ pub struct Internal {
     pub unkeyed_programs: std::collections::BTreeSet<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_reads: Option<NodeReads>,
-    /// Absent in old runs; see [`Quirks`].
+    /// The requests that stayed unanswered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silences: Option<Silences>,
-    /// Whether JVMs may get sites, and are asked for thread dumps; see [`Quirks`].
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub examines_jvms: bool,
     /// The system file's `allow_uncaught`.
     #[serde(default)]
     pub allow_uncaught: Vec<String>,
@@ -269,7 +227,7 @@ pub struct Internal {
     /// At the end of a run that seemed stuck. A node's likeliest cause comes first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub stacks: Vec<Stack>,
-    /// Absent in old runs; see [`Quirks`].
+    /// The nodes that must be up for the cluster to serve.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<Quorum>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -309,6 +267,14 @@ impl Manifest {
             .iter()
             .flat_map(|it| it.programs.keys())
             .any(|it| it.starts_with("image "))
+    }
+
+    /// Says that the run's history depends on its exact build, if it does.
+    pub fn fragility(&self) -> Option<String> {
+        let program = self.internal.unkeyed_programs.first()?;
+        Some(format!(
+            "the Go runtime of {program} was not recognised, so even a harmless change of the build may change the history"
+        ))
     }
 
     /// The id of the node with this id or service name.

@@ -151,7 +151,12 @@ pub fn rate(
     let _ = std::fs::remove_dir(&out);
 
     let recurrence = results.recurrence(before);
-    let recurrence = if is_same_build { recurrence.on_the_same_build() } else { recurrence };
+    let recurrence = match recurrence.known_rate() {
+        _ if is_same_build => recurrence.on_the_same_build(),
+        // The recorded steps may no longer provoke the failure at all.
+        None if replay.has_other_schedule() => recurrence.never_gone(),
+        _ => recurrence,
+    };
     let recurrence = (!recorded.is_empty()).then_some(recurrence);
     let code = match recurrence.filter(|_| only.is_some() || results.other_violations == 0) {
         Some(recurrence) => results.exit_code_for(recurrence.presence),

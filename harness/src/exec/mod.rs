@@ -114,11 +114,8 @@ impl Setup<'_> {
         let mut machine = Machine::new(seed, vec![host], scratch.path()).context(no_files)?;
         machine.keep_roots_in(roots.path().to_owned());
         machine.begin_at(self.begins_ns);
-        machine.align_stacks();
-        machine.hide_computer();
         machine.pass_descriptors();
         machine.delay_syncs();
-        machine.tell_waits_from_work();
         machine.limit_delays(self.max_stall.as_nanos().try_into().unwrap_or(u64::MAX));
         if self.keeps_journal {
             machine.keep_journal();

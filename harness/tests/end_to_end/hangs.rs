@@ -228,21 +228,15 @@ fn abandoned_connections_never_make_a_server_look_unavailable() {
 
 #[test]
 #[ignore = "second tier"]
-fn a_refused_setup_is_named_and_an_older_run_never_sends_it() {
+fn a_refused_setup_is_named() {
     let Some(scene) = shelf("refused-setup") else { return };
     let flags = "--workload read-write --faults none --time-limit 1s --start-limit 2s";
     run(&scene, flags, "none", VALID);
-    let manifest = scene.only_run("out").join("run.json");
 
     let setup = "setup = { method = 'PUT', path = '/setup/it' }\n[api]";
     scene.file("shelf.toml", SYSTEM.replace("[api]", setup));
     let refused = scene.whitewater("replay out/latest --out again");
     assert!(refused.words().contains("`setup` got HTTP 409"), "{refused}");
-
-    let text = std::fs::read_to_string(&manifest).unwrap();
-    let older = text.replace(r#""follows_elections": true"#, r#""follows_elections": false"#);
-    std::fs::write(manifest, older).unwrap();
-    scene.whitewater("replay out/latest --out again").expect(VALID);
 }
 
 #[test]

@@ -152,15 +152,6 @@ fn a_thread_dump_names_a_deadlock_in_both_modes_and_changes_no_digest() {
         assert!(done.words().contains(&format!("no-progress (in {methods})")), "{}", done.words());
         assert!(done.words().contains("in a deadlock"));
     }
-
-    // A run of an earlier version takes no dump.
-    let path = scene.path("out/latest/run.json");
-    let mut manifest = read_json(&path);
-    assert!(manifest.as_object_mut().unwrap().remove("examines_jvms").is_some());
-    std::fs::write(&path, manifest.to_string()).unwrap();
-    scene.whitewater("replay out/latest --out again");
-    let again = read_json(&scene.path("again/latest/run.json"));
-    assert_eq!((&again["digest"], again.get("stacks")), (&manifest["digest"], None));
 }
 
 #[test]

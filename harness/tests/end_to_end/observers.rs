@@ -148,7 +148,7 @@ fn a_wrong_observer_is_refused_with_its_cause() {
 
 #[test]
 #[ignore = "second tier"]
-fn the_digest_covers_observed_events_and_older_runs_keep_their_format() {
+fn the_digest_covers_observed_events() {
     let Some(scene) = scene() else { return };
     let repeat = |observers: &str, code| {
         let system = system(&scene, TRACED, observers);
@@ -161,20 +161,4 @@ fn the_digest_covers_observed_events_and_older_runs_keep_their_format() {
         "{random}"
     );
     assert!(repeat(&(decoder("") + LEADER), VALID).contains("every seed was deterministic"));
-
-    // Rewrite the run's manifest in digest format 1.
-    let path = scene.path("out/latest/run.json");
-    let mut manifest = read_json(&path);
-    assert_eq!(manifest.as_object_mut().unwrap().remove("digest_format").unwrap(), 2);
-    manifest["digest"].as_object_mut().unwrap().remove("events").unwrap();
-    let mut whole = blake3::Hasher::new();
-    whole.update(&1_u32.to_le_bytes());
-    for part in ["faults", "history", "messages", "traces"] {
-        let hex = manifest["digest"][part].as_str().unwrap();
-        whole.update(blake3::Hash::from_hex(hex).unwrap().as_bytes());
-    }
-    manifest["digest"]["run"] = whole.finalize().to_hex().as_str().into();
-    std::fs::write(&path, manifest.to_string()).unwrap();
-    let replayed = scene.whitewater("replay out/latest --out again").expect(VALID);
-    assert!(replayed.words().contains("identical: the digests match"), "{replayed}");
 }

@@ -188,7 +188,7 @@ fn a_fix_is_tested_after_the_replay_of_a_pack() {
 
 #[test]
 #[ignore = "second tier"]
-fn a_pack_is_read_without_trust_and_refused_by_an_older_harness() {
+fn a_pack_is_read_without_trust_and_runs_only_with_the_current_interface() {
     let Some(scene) = packed() else { return };
     expect(&scene, "rm -r ci out; whitewater check bug.pack", VIOLATION, "replay bug.pack --trust");
     expect(&scene, "whitewater replay cache/packs-1/*/root/*/2*", USAGE, "with your rights");
@@ -203,14 +203,14 @@ fn a_pack_is_read_without_trust_and_refused_by_an_older_harness() {
             "sed -i '{edit}' cache/packs-1/*/root/*/*/pack.json; whitewater replay bug.pack --trust-embedded"
         )
     };
-    expect(&scene, &with_interface(999), USAGE, "have interface 999");
+    for number in [1, 999] {
+        expect(&scene, &with_interface(number), USAGE, "do not have interface");
+    }
 
-    // New runs do not wait for the second health check of a supervisor that makes none.
-    expect(&scene, &with_interface(1), VIOLATION, "identical");
+    expect(&scene, &with_interface(2), VIOLATION, "identical");
     let run =
         "whitewater run --system $(find $PWD/cache -path '*/ci/system.toml') --seed 1 --out new";
     expect(&scene, run, VIOLATION, "running the packed programs");
-    assert!(read_json(&scene.path("new/latest/run.json"))["surveys_nodes"].is_null());
 }
 
 #[test]

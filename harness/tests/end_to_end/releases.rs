@@ -1,7 +1,7 @@
 //! A release names itself, and its schedule changes only with its version.
 
 use cluster::host::release::{SCHEDULE, VERSION};
-use results::exit_code::VALID;
+use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
 
 use crate::scene::{Scene, read_json};
 
@@ -93,4 +93,28 @@ fn a_run_names_its_release_and_a_replay_warns_of_another() {
     run["versions"]["whitewater"] = "0.1.0".into();
     scene.file("out/latest/run.json", run.to_string());
     assert!(warns());
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_run_of_another_schedule_is_never_taken_for_its_replay() {
+    let scene = Scene::new("other-schedule");
+    let run = "run --mode lockstep --nodes 3 --bug ack-before-write --seed 1..20 --until failure";
+    scene.whitewater(&format!("{run} --jobs 1 --out out")).expect(VIOLATION);
+
+    // To this version, the seed of another schedule is like another seed. The bug has been fixed.
+    let mut run = read_json(&scene.path("out/latest/run.json"));
+    run["versions"]["whitewater"] = "0.1.0".into();
+    (run["schedule"], run["seed"]) = (1.into(), 99.into());
+    run["scenario"]["bug"] = serde_json::json!([]);
+    scene.file("out/latest/run.json", run.to_string());
+
+    for (command, code) in [
+        ("replay out/latest --out new", UNKNOWN),
+        ("replay out/latest --variants 25 --out new", UNKNOWN),
+        ("explain out/latest", USAGE),
+    ] {
+        let words = scene.whitewater(command).expect(code).words();
+        assert!(words.contains("version 0.1.0") && words.contains("whose schedule differs"), "{words}");
+    }
 }

@@ -518,22 +518,6 @@ fn a_branch_stalls_at_a_site_that_its_parent_reached() {
 
 #[test]
 #[ignore = "second tier"]
-fn a_run_from_before_stalls_replays_without_them() {
-    let Some(bench) = Bench::new(&C) else { return };
-    let (_, run) = bench.script("faults = ['stall', 'pause']\n", "--seed 1 --option fixed=true");
-    assert!(has_effective_stall(&run));
-    let mut manifest = read_json(&run.join("run.json"));
-    assert_eq!(manifest.as_object_mut().unwrap().remove("draws_stalls"), Some(true.into()));
-    std::fs::write(run.join("run.json"), manifest.to_string()).unwrap();
-    bench.scene.whitewater(&format!("replay {} --out replayed", run.display()));
-    let replayed = bench.scene.only_run("replayed");
-    assert!(
-        !records(&replayed, "pause-one", "inject").is_empty() && !has_effective_stall(&replayed)
-    );
-}
-
-#[test]
-#[ignore = "second tier"]
 fn shards_merge_their_coverage() {
     let Some(bench) = Bench::new(&C) else { return };
     let (scene, system) = (&bench.scene, bench.scene.path("system.toml"));

@@ -108,10 +108,6 @@ impl SharedPage {
     pub(crate) fn use_readings(&self) {
         let step = MONOTONIC_STEP_NS;
         self.set_steps(step, [step.wrapping_neg(), REAL_STEP_NS - step]);
-    }
-
-    pub(crate) fn stagger_yields(&self) {
-        let step = self.layout().step.load(Ordering::Relaxed);
         self.layout().reads_ns.store(PRIME_LOOKS_MAX * step, Ordering::Relaxed);
     }
 

@@ -13,8 +13,6 @@ use crate::process::table::ProcessIndex;
 
 #[derive(Default)]
 pub(crate) struct View {
-    pub(crate) aligns_stacks: bool,
-    pub(crate) hides_computer: bool,
     pub(crate) passes_descriptors: bool,
     pub(crate) classes: Option<Classes>,
     /// What stands in for the real computer. The remaining fields are unused without it.

@@ -87,11 +87,7 @@ pub(crate) fn launch(
     let [input, output, errors] = program.descriptors.map(Stdio::from);
     let mut helper = Command::new("/proc/self/exe");
     helper.arg(SUBCOMMAND).arg(std::process::id().to_string());
-    helper.arg(match view.hides_computer {
-        false => open_files::raise().to_string(),
-        true if view.passes_descriptors => DESCRIPTORS.to_owned(),
-        true => ISOLATED.to_owned(),
-    });
+    helper.arg(if view.passes_descriptors { DESCRIPTORS } else { ISOLATED });
     let user = view.computer.as_ref().map(|it| format!("{}:{}:{}", it.ids[0], it.ids[1], it.umask));
     helper.arg(user.as_deref().unwrap_or(ABSENT)).arg(view.root.as_deref().unwrap_or("/".as_ref()));
     helper.arg(if program.datagrams { DATAGRAMS } else { ABSENT });
@@ -231,7 +227,7 @@ fn exit_now(status: i32) -> ! {
 struct HelperArgs<'a> {
     /// The tracer's PID.
     tracer: &'a CString,
-    /// `RLIMIT_NOFILE`, [`ISOLATED`] or [`DESCRIPTORS`].
+    /// [`ISOLATED`] or [`DESCRIPTORS`].
     open_files: &'a CString,
     /// `UID:GID:UMASK`, or [`ABSENT`].
     user: &'a CString,
@@ -290,13 +286,7 @@ fn exec_in_namespaces(
     if is_isolated {
         close_inherited(command);
     }
-    if is_isolated || args.open_files.as_bytes() == DESCRIPTORS.as_bytes() {
-        drop_inherited_state().map_err(failed("reset the inherited state"))?;
-    } else {
-        let limit = args.open_files.to_string_lossy().parse();
-        let limit = limit.map_err(|_| "invalid RLIMIT_NOFILE")?;
-        open_files::set(limit).map_err(failed("set RLIMIT_NOFILE"))?;
-    }
+    drop_inherited_state().map_err(failed("reset the inherited state"))?;
 
     if let [Ok(uid), Ok(gid), Ok(mask)] =
         Vec::from_iter(args.user.to_string_lossy().split(':').map(str::parse))[..]

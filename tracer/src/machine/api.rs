@@ -91,16 +91,10 @@ impl Machine {
     }
 
     /// Keys each draw by its host, time and subject, and makes clock reads and logs free. A program
-    /// then keeps its schedule if it logs, allocates or measures more. This changes the schedule of
-    /// a seed. Call it before starting any program.
+    /// then keeps its schedule if it logs, allocates or measures more. Time passes between any two
+    /// clock reads of a loop, which MySQL awaits at its start. Call it before starting any program.
     pub fn key_draws(&mut self) {
         self.kernel.key_draws(self.seed);
-    }
-
-    /// Lets time pass between any two clock reads of a loop, which MySQL awaits at its start. This
-    /// changes the schedule of a seed. Call it after [`Machine::key_draws`].
-    pub fn stagger_clock_yields(&mut self) {
-        self.kernel.stagger_clock_yields();
     }
 
     /// The hosts and names of the Go programs whose runtime was not recognised. Its own draws are

@@ -8,18 +8,6 @@ use crate::process::program::{ChildCrash, Crash, ProcessId};
 use crate::time::Nanos;
 
 impl Machine {
-    /// Lets a thread that polls sockets without progress wait for its next input, and does not take
-    /// a loop over localtime(3) for a busy-wait. This changes the schedule of a seed.
-    pub fn tell_waits_from_work(&mut self) {
-        self.kernel.scheduler.tells_waits_from_work = true;
-    }
-
-    /// Lets time pass beside a loop that computes and reads the clock, but makes no syscall, as one
-    /// that keeps Go's garbage collector busy does. This changes the schedule of a seed.
-    pub fn delay_clock_loops(&mut self) {
-        self.kernel.scheduler.delays_clock_loops = true;
-    }
-
     /// Takes the latest crash among a program's processes.
     pub fn take_crash(&mut self, program: ProcessId) -> Option<Crash> {
         self.kernel.programs[program].crash.take()

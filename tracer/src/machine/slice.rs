@@ -170,15 +170,14 @@ fn delays_busy_thread(kernel: &mut Kernel, at: usize, r: &Registers) -> bool {
         kernel.busy_loop = kernel.busy_loop.take().or(kernel.caveats.last().cloned());
     }
 
-    let is_discerning = kernel.scheduler.tells_waits_from_work;
-    if is_discerning && idle::delays(kernel, at, r) {
+    if idle::delays(kernel, at, r) {
         return true;
     }
 
     let path = |index| {
         // Each call of glibc's localtime(3) checks this file.
         let path = tracee::read_path(id, r.arg(index))
-            .filter(|it| !is_discerning || it.as_os_str() != "/etc/localtime");
+            .filter(|it| it.as_os_str() != "/etc/localtime");
         path.map(|it| hash(it.as_os_str().as_bytes()))
     };
     let call = match r.number() {

@@ -19,21 +19,7 @@ impl Machine {
         self.kernel.hidden.push((dir, prefix.to_owned()));
     }
 
-    /// Starts the stack of each new program at the same address, as long as its arguments and
-    /// environment take less than 50 KiB.
-    pub fn align_stacks(&mut self) {
-        self.kernel.view.aligns_stacks = true;
-    }
-
-    /// Hides this computer's mount table, cgroups and `/sys`, which runtimes read when they start.
-    /// Programs inherit no other descriptors than their standard streams, and no ignored signals, and
-    /// get a fixed `RLIMIT_NOFILE`. A program that reads other changing state of
-    /// the kernel, or lists `/tmp`, gets a caveat. Call this before starting any program.
-    pub fn hide_computer(&mut self) {
-        self.kernel.view.hides_computer = true;
-    }
-
-    /// Lets programs inherit this process's descriptors, despite [`Machine::hide_computer`].
+    /// Lets programs inherit this process's descriptors. By default they get only their standard streams.
     pub fn pass_descriptors(&mut self) {
         self.kernel.view.passes_descriptors = true;
     }

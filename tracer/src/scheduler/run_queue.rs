@@ -42,9 +42,6 @@ pub(crate) struct Scheduler {
     /// No thread is runnable, and no timer is pending.
     pub(crate) is_quiescent: bool,
     pub(crate) throttles_polling: bool,
-    /// See [`crate::Machine::tell_waits_from_work`].
-    pub(crate) tells_waits_from_work: bool,
-    pub(crate) delays_clock_loops: bool,
     threads_started: u32,
     waits: u64,
     calls: u64,

@@ -149,7 +149,7 @@ fn read_proc(kernel: &mut Kernel, at: usize, r: &Registers, file: &OwnedFd) -> O
     let begun = kernel.proc_text.take_if(|it| from > 0 && (it.0, &it.1) == (number, &path));
 
     let read = || std::fs::read_to_string(proc_path(file)).ok();
-    let (hides, program) = (kernel.view.hides_computer, kernel.process(at).program);
+    let program = kernel.process(at).program;
     let text = match (begun, path.to_str()?) {
         (Some((.., text)), _) => text,
         (_, "/proc/sys/kernel/random/uuid") => procfs::uuid(kernel.random_of(at)),
@@ -161,7 +161,7 @@ fn read_proc(kernel: &mut Kernel, at: usize, r: &Registers, file: &OwnedFd) -> O
         }
         (_, path) if path.ends_with("/net/tcp") => kernel.network.table(host, false),
         (_, path) if path.ends_with("/net/tcp6") => kernel.network.table(host, true),
-        (_, path) if path.ends_with("/mountinfo") || hides && path.ends_with("/mounts") => {
+        (_, path) if path.ends_with("/mountinfo") || path.ends_with("/mounts") => {
             let real = std::fs::read(format!("/proc/{id}/mountinfo")).ok()?;
             let real = String::from_utf8_lossy(&real).into_owned();
             let table = match &kernel.programs[program].mount_points {
@@ -171,7 +171,7 @@ fn read_proc(kernel: &mut Kernel, at: usize, r: &Registers, file: &OwnedFd) -> O
             let table = procfs::mounts(&table, &mut kernel.inodes)?;
             if path.ends_with("/mounts") { procfs::as_fstab(&table) } else { table }
         }
-        (_, path) if hides && let Some(text) = procfs::fixed(path) => text.to_owned(),
+        (_, path) if let Some(text) = procfs::fixed(path) => text.to_owned(),
         (_, path)
             if procfs::describes_computer(path)
                 && let Some(computer) = &mut kernel.view.computer =>
@@ -181,7 +181,7 @@ fn read_proc(kernel: &mut Kernel, at: usize, r: &Registers, file: &OwnedFd) -> O
         }
         (_, path) => {
             let text = procfs::normalize(path, kernel.scheduler.now(), read);
-            if hides && text.is_none() && !procfs::is_stable(path) {
+            if text.is_none() && !procfs::is_stable(path) {
                 let what = format!("read {path}, which shows changing state of the real kernel");
                 kernel.caveat(at, what, true);
             }

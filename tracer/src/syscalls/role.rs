@@ -80,7 +80,8 @@ pub(crate) fn loop_delay(kernel: &mut Kernel, at: usize, r: &Registers) -> Optio
         && matches!(r.number(), libc::SYS_read | libc::SYS_write | libc::SYS_writev)
         && OpenFile::of(kernel, at, r.arg(0)).is_some();
 
-    let is_clock_yield = kernel.scheduler.delays_clock_loops && is_in_stubs(r.ip());
+    // Time must pass beside a loop that only computes and reads the clock, as Go's garbage collector may.
+    let is_clock_yield = kernel.scheduler.is_keyed() && is_in_stubs(r.ip());
     let thread = &mut kernel.scheduler[at];
     let weight = match thread.role? {
         Role::Aside => return thread.looping.count(None, ASIDE),

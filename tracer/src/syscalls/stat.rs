@@ -228,7 +228,7 @@ fn virtualize_entries(kernel: &mut Kernel, at: usize, r: &Registers, mut rest: &
         }
     }
 
-    if kernel.view.hides_computer && !is_in_image(kernel, at) && path.as_os_str() == "/tmp" {
+    if !is_in_image(kernel, at) && path.as_os_str() == "/tmp" {
         kernel.caveat(at, "listed /tmp, which shows the files of other programs".to_owned(), true);
     }
     kernel.note_input(at, &names, || ("listing", path));

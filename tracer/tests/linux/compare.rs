@@ -135,7 +135,6 @@ impl Case {
         machine.keep_journal();
         if seed % 2 == 1 {
             machine.key_draws();
-            machine.stagger_clock_yields();
         }
         if seed % 4 >= 2 {
             machine.delay_syncs();

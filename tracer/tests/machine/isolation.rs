@@ -15,7 +15,7 @@ use super::run::SECOND;
 
 pub const TESTS: [(&str, fn()); 11] = [
     ("a_failed_helper_does_not_return", a_failed_helper_does_not_return),
-    ("the_computer_can_be_hidden", the_computer_can_be_hidden),
+    ("the_computer_is_hidden", the_computer_is_hidden),
     ("shm_is_per_start_and_tmp_per_host", shm_is_per_start_and_tmp_per_host),
     ("users_files_stay_visible_and_writable", users_files_stay_visible_and_writable),
     ("the_machines_folder_has_a_fixed_path", the_machines_folder_has_a_fixed_path),
@@ -79,14 +79,12 @@ impl Hosts {
 /// Its caller would find its descriptors closed.
 fn a_failed_helper_does_not_return() {
     let mut hosts = Hosts::new();
-    hosts.machine.hide_computer();
     hosts.try_start(0, &["/missing"]).unwrap_err();
     assert_eq!(hosts.log(), "whitewater: cannot start /missing: No such file or directory\n");
 }
 
-fn the_computer_can_be_hidden() {
+fn the_computer_is_hidden() {
     let mut hosts = Hosts::new();
-    hosts.machine.hide_computer();
     let points = "/\n/proc\n/sys\n/dev\n/dev/shm\n/own-directory\n";
     assert_eq!(hosts.sh(0, "cut -d' ' -f5 /proc/self/mountinfo"), points);
     assert_eq!(hosts.sh(0, "cut -d' ' -f2 /proc/mounts"), points);

@@ -40,7 +40,6 @@ impl Cluster {
         let hosts = (1..=programs.len()).map(host).collect();
         let mut machine = Machine::new(seed, hosts, folder.path()).unwrap();
         machine.key_draws();
-        machine.stagger_clock_yields();
         let mark = folder.path().file_name().unwrap().display().to_string();
         for (at, arguments) in programs.iter().enumerate() {
             let own = folder.path().join(format!("of {at}"));

@@ -48,10 +48,10 @@ pub struct Listing {
     pub account: Json,
     /// The command and environment of the decoder, if its files are listed.
     pub decoder: Option<(Vec<String>, BTreeMap<String, String>)>,
-    /// The file of a built-in system, which must match its client and decoder. Absent in old packs.
+    /// The file of a built-in system, which must match its client and decoder.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub system_file: Option<String>,
-    /// Absent in old packs.
+    /// A pack without one is only read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub interface: Option<Interface>,
 }
@@ -59,17 +59,14 @@ pub struct Listing {
 /// The version of the arguments, specs, requests and marker files of the hidden subcommands.
 ///
 /// A pack has the whitewater that recorded it, as its supervisor and its client, and a later harness
-/// drives that binary. Raise the version when the harness comes to expect more of them, and let
-/// `Prepared::with_packed_helpers` expect less of older ones. The specs themselves carry no version,
+/// drives that binary. Raise the version when the harness comes to expect more of them: only packs of
+/// the current one are run. The specs themselves carry no version,
 /// because traced programs read them, so a new field would move the schedule of stored runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Interface(u32);
 
 impl Interface {
-    pub const FIRST: Interface = Interface(1);
-    /// A container's supervisor repeats its health check after the last heal.
-    pub const RECHECKS: Interface = Interface(2);
-    pub const CURRENT: Interface = Interface::RECHECKS;
+    pub const CURRENT: Interface = Interface(2);
 }
 
 impl std::fmt::Display for Interface {

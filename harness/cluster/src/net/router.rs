@@ -122,8 +122,6 @@ pub struct RouterConfig {
     /// The run's seed.
     pub seed: u64,
     pub draws: DrawKey,
-    /// False in the replay of an old run.
-    pub limits_duplicates: bool,
 }
 
 /// The delivery of a message.
@@ -186,7 +184,6 @@ pub struct Router<M> {
     held_bytes: usize,
     counters: BTreeMap<FaultId, FaultCounters>,
     mitm: Mitm,
-    limits_duplicates: bool,
 }
 
 #[derive(Debug)]
@@ -254,7 +251,6 @@ impl<M: Payload + Clone> Router<M> {
             held_bytes: 0,
             counters: BTreeMap::new(),
             mitm: Mitm::default(),
-            limits_duplicates: config.limits_duplicates,
         }
     }
 
@@ -452,7 +448,7 @@ impl<M: Payload + Clone> Router<M> {
 
                 let mut copies = 1;
                 if let Some(fault) = duplicate
-                    && (!self.limits_duplicates || self.link(from, to).duplicates.admit(now_ns))
+                    && self.link(from, to).duplicates.admit(now_ns)
                 {
                     self.counters.entry(fault).or_default().messages_duplicated += 1;
                     decided = (MessageFate::Duplicated, Some(fault));
@@ -587,7 +583,6 @@ mod tests {
 
     fn router(peers: Delivery) -> Router<u32> {
         Router::new(RouterConfig {
-            limits_duplicates: true,
             nodes: ["n1", "n2", "n3"].map(NodeId::from).to_vec(),
             clients: ["c0", "c1"].map(NodeId::from).to_vec(),
             peers,

@@ -31,7 +31,6 @@ pub fn files_at_start(
     let host =
         tracer::Host { name: "helper".into(), address: std::net::Ipv4Addr::LOCALHOST.into() };
     let mut machine = tracer::Machine::new(0, vec![host], folder.path())?;
-    machine.hide_computer();
     machine.show_computer(tracer::computer::Computer::current(), None, Vec::new())?;
 
     let null = || std::fs::File::options().read(true).write(true).open("/dev/null");

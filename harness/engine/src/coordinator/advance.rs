@@ -12,7 +12,6 @@ use super::episode_runner::EpisodeRunner;
 use super::event::{Action, Ending, Nanos, Note};
 use super::limits;
 use super::phases::Phase;
-use super::progress::failure_detector::FailureDetector;
 use super::workload::Workload;
 use super::workload::client::TargetedOp;
 
@@ -33,7 +32,7 @@ impl Coordinator {
             Phase::Comparing => self.replicas.as_ref().and_then(Replicas::next_wakeup),
             Phase::Preparing if self.workload.is_rounds() => Some(self.startup.until),
             Phase::Draining | Phase::Concluding => {
-                self.detector.as_ref().and_then(FailureDetector::retry_at).filter(|at| *at > now)
+                self.detector.retry_at().filter(|at| *at > now)
             }
             Phase::Preparing | Phase::Closing | Phase::Finished => None,
         };
@@ -57,8 +56,8 @@ impl Coordinator {
             if let Some(runner) = &self.episode_runner {
                 wake_at(runner.next_wakeup(now));
             }
-            if let (Some(probe), Some(detector)) = (&self.health_probe, &self.detector) {
-                wake_at(probe.next_wakeup(now, detector));
+            if let Some(probe) = &self.health_probe {
+                wake_at(probe.next_wakeup(now, &self.detector));
             }
         }
         earliest
@@ -97,8 +96,8 @@ impl Coordinator {
     fn advance_rounds(&mut self, now: Nanos, out: &mut Vec<Action>) {
         // Only the last comparison waits for silent nodes, and so must know when waiting is futile.
         let (mut wait_limit, mut is_quorum_lost) = (None, false);
-        if let (Phase::Comparing, Some(detector)) = (&self.phase, &self.detector) {
-            wait_limit = detector.wait_limit(now);
+        if matches!(self.phase, Phase::Comparing) {
+            wait_limit = self.detector.wait_limit(now);
             is_quorum_lost = self.is_quorum_lost();
         }
 
@@ -141,7 +140,7 @@ impl Coordinator {
                 self.advance_faults(now, out);
             }
             if let (Phase::Comparing, Some(replicas)) = (&self.phase, &mut self.replicas) {
-                replicas.wait_limit = self.detector.as_ref().and_then(|it| it.wait_limit(now));
+                replicas.wait_limit = self.detector.wait_limit(now);
                 replicas.advance(now, out);
             }
             if self.is_operator_active() {

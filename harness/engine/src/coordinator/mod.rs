@@ -26,7 +26,6 @@ mod workload;
 use std::time::Duration;
 
 use cluster::manifest::BreachKind::{self, Malformed};
-use cluster::manifest::Quirks;
 use cluster::nemesis::schedule::heuristics::Heuristic;
 use cluster::nemesis::schedule::moments::Seen;
 use cluster::system::model;
@@ -69,7 +68,6 @@ pub struct Coordinator {
     ending: Ending,
     /// The time at which a branch ends the workload early.
     heal_at: Nanos,
-    quirks: Quirks,
 
     nodes: Nodes,
     startup: Startup,
@@ -94,7 +92,7 @@ pub struct Coordinator {
     /// Present if nodes support `local-read`.
     replicas: Option<Replicas>,
     continuity: Continuity,
-    detector: Option<FailureDetector>,
+    detector: FailureDetector,
     health_probe: Option<HealthProbe>,
     /// Whether a wait after the last heal has reached its limit, so that stacks may be of use.
     seems_stuck: bool,
@@ -146,7 +144,6 @@ impl Coordinator {
             phase: Phase::Finished,
             ending: Ending::Completed,
             heal_at: Nanos::MAX,
-            quirks: plan.quirks,
             startup: Startup {
                 limit: plan.start_limit,
                 until: 0,
@@ -275,7 +272,7 @@ impl Coordinator {
             self.phase,
             Phase::Comparing | Phase::Concluding | Phase::Sampling { .. } | Phase::Stopping { .. }
         );
-        self.detector.as_ref().is_some_and(|it| it.has_waited || is_last)
+        self.detector.has_waited || is_last
     }
 
     /// The manifest note whose emission makes a real-time driver start its load probes.
@@ -323,7 +320,7 @@ impl Coordinator {
         }
 
         let is_late_reply = matches!(event, Event::AnsweredLate { .. });
-        self.detector.iter_mut().for_each(|it| it.observe(now, &event, &self.nodes));
+        self.detector.observe(now, &event, &self.nodes);
         self.dispatch(now, event, &mut out);
         if is_late_reply {
             return out;
@@ -340,8 +337,8 @@ impl Coordinator {
         self.episode_runner.iter_mut().for_each(|it| it.follow(&out[followed..]));
         self.publish_watches(&mut out);
         // The exit of a test command says nothing about any one node.
-        if let Some(detector) = self.detector.as_mut().filter(|_| !self.workload.is_commands()) {
-            detector.follow(now, &out, self.faults.disturbance(&self.nodes));
+        if !self.workload.is_commands() {
+            self.detector.follow(now, &out, self.faults.disturbance(&self.nodes));
             self.health_probe.iter_mut().for_each(|it| it.follow(&out));
         }
 

@@ -163,7 +163,7 @@ impl Coordinator {
         let has_status = !self.workload.is_commands() && self.nodes.have_status();
         self.recovery.may_extend &= !has_status;
         self.health_probe.take_if(|_| has_status);
-        if !has_status && !self.workload.is_rounds() && !self.quirks.no_service_evidence {
+        if !has_status && !self.workload.is_rounds() {
             self.clients.watch_nodes();
         }
 
@@ -225,7 +225,7 @@ impl Coordinator {
     fn begin_recovery(&mut self, now: Nanos, out: &mut Vec<Action>) -> RecoveryWait {
         out.extend(self.host_load.healed(now).map(Action::Note));
         out.push(Action::Note(Note::Healed));
-        self.detector.iter_mut().for_each(|it| it.healed_at = Some(now));
+        self.detector.healed_at = Some(now);
 
         let must_answer = |id: &NodeId| {
             let mut correct = self.nodes.correct();
@@ -234,8 +234,8 @@ impl Coordinator {
         self.clients.begin_recovery(now);
         self.clients.watch_only(must_answer);
 
-        if let Some(replicas) = self.replicas.as_mut().filter(|_| self.recovery.awaits_replicas) {
-            replicas.recovery_end = Some(now.saturating_add(nanos(self.recovery.limit)));
+        if let Some(replicas) = &mut self.replicas {
+            replicas.recovery_end = now.saturating_add(nanos(self.recovery.limit));
         }
 
         let wait = RecoveryWait::begin(now, &self.recovery, self.host_load.late_after, &self.nodes);
@@ -265,7 +265,7 @@ impl Coordinator {
         let absences = self.nodes.absences();
         let is_down = is_down || absences.is_any_down();
         let awaits_service =
-            absences.are_awaited() || awaits_service && !self.quirks.short_recovery;
+            absences.are_awaited() || awaits_service;
 
         let is_lost = self.is_quorum_lost();
         let Phase::Recovering(wait) = &mut self.phase else { return None };
@@ -291,9 +291,7 @@ impl Coordinator {
 
         // The surviving nodes must still answer what needs no peer.
         self.seems_stuck |= is_lost || recovery.waited >= recovery.limit;
-        self.detector
-            .iter_mut()
-            .for_each(|it| it.is_stuck = !is_lost && !recovery.unmet.is_empty());
+        self.detector.is_stuck = !is_lost && !recovery.unmet.is_empty();
         out.push(Action::Note(Note::Recovery(recovery)));
         self.clients.drain(now, limits::FINAL_READS);
         Some(Phase::Draining)
@@ -369,14 +367,10 @@ impl Coordinator {
         };
 
         // A node that has crashed or hangs is already a finding. The others must still agree.
-        if !self.quirks.waits_without_quorum {
-            let down = self.nodes.down();
-            replicas.exclude(|node| down.contains(&node) && self.exits.crashed.contains(node));
-            replicas.goes_on_without_node = true;
-            replicas.has_quorum = has_quorum;
-        }
-        let is_hung = |node: &NodeId| self.detector.as_ref().is_some_and(|it| it.is_hung(node));
-        replicas.exclude(|node| self.nodes.has_failed(node) || is_hung(node));
+        let down = self.nodes.down();
+        replicas.exclude(|node| down.contains(&node) && self.exits.crashed.contains(node));
+        replicas.exclude(|node| self.nodes.has_failed(node) || self.detector.is_hung(node));
+        replicas.has_quorum = has_quorum;
 
         replicas.begin(now, self.generators.replica_keys());
         Phase::Comparing
@@ -422,13 +416,10 @@ impl Coordinator {
             return self.begin_stop(now, Ending::Completed, out);
         }
         out.push(Action::SampleStacks);
+        out.push(Action::DumpThreads);
 
-        let (is_dump_due, mut wait) = (!self.quirks.opaque_jvms, limits::SAMPLE_INTERVAL);
-        if is_dump_due {
-            out.push(Action::DumpThreads);
-            wait -= limits::DUMP_TIME;
-        }
-        Phase::Sampling { until: now.saturating_add(nanos(wait)), is_dump_due }
+        let wait = limits::SAMPLE_INTERVAL - limits::DUMP_TIME;
+        Phase::Sampling { until: now.saturating_add(nanos(wait)), is_dump_due: true }
     }
 
     fn await_exits(

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use checker::families::{Confirmation, Family, Progress};
-use cluster::manifest::{Quirks, Quorum};
+use cluster::manifest::Quorum;
 use cluster::nemesis::FaultKind;
 use cluster::nemesis::schedule::Pace;
 use cluster::nemesis::schedule::availability::Terms;
@@ -60,7 +60,6 @@ pub struct Plan {
     pub clients: ClientPlan,
     pub recovery: RecoveryPlan,
     pub exits: ExitPlan,
-    pub quirks: Quirks,
 }
 
 /// The workload `api`.
@@ -117,8 +116,6 @@ pub struct FaultPlan {
     pub test_hosts: Vec<NodeId>,
     /// The node whose script stops faults. It is cleared if the tests talk to that node.
     pub switch: Option<NodeId>,
-    /// Whether a scripted link fault may miss its targets, as in earlier versions.
-    pub has_loose_targets: bool,
     /// How membership changes affect processes.
     pub membership: Option<Membership>,
     pub actions: BTreeMap<String, ActionPlan>,
@@ -210,8 +207,6 @@ pub struct RecoveryPlan {
     pub quorum: Option<Quorum>,
     /// Whether a system that may only be slow gets more time.
     pub may_extend: bool,
-    /// Whether the limit also applies to a replica that is unavailable in the final comparison.
-    pub awaits_replicas: bool,
     /// The kinds of operation that need no answer.
     pub blocking: Vec<String>,
     /// The protocol family's definition of progress.
@@ -300,7 +295,7 @@ impl Plan {
     }
 
     pub(super) fn has_health_probe(&self) -> bool {
-        !self.quirks.no_silences && (self.rounds.is_some() || self.clients.has_local_reads)
+        self.rounds.is_some() || self.clients.has_local_reads
     }
 
     /// The readiness probe: a request without an effect on the checked state.

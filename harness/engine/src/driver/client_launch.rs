@@ -163,10 +163,8 @@ impl Launcher {
             )?;
         }
 
-        if !self.quirks.own_timeouts {
             let variable = http_client::OP_TIMEOUT_VARIABLE.to_owned();
             env.insert(variable, self.op_timeout.as_millis().to_string());
-        }
 
         let has_tests = self.system.commands.as_ref().is_some_and(TestCommands::are_for_antithesis);
         let needs_library = (self.system.antithesis || has_tests) && rootfs.is_none();
@@ -262,7 +260,7 @@ impl Launcher {
             cwd,
             records: folder.to_owned(),
             start_limit: self.start_limit,
-            awaits_ports: !self.quirks.short_port_wait,
+            awaits_ports: true,
             is_project: commands.is_project,
             ..Default::default()
         };

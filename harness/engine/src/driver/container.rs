@@ -289,7 +289,7 @@ impl Launcher {
             workdir: container.workdir.clone(),
             awaits: self.awaits(role),
             subjects: vec![node.to_string(), format!("{node}.{incarnation}")],
-            rechecks: !container.healthcheck.is_empty() && !self.quirks.no_node_surveys,
+            rechecks: !container.healthcheck.is_empty(),
             healthcheck: places.fill_all(&container.healthcheck)?,
             hooks: role.post_start.iter().map(fill).collect::<Result<_, _>>()?,
             agent: Vec::new(),

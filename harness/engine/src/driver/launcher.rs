@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-use cluster::manifest::{Host, Quirks};
+use cluster::manifest::Host;
 use cluster::system::options::Values;
 use cluster::system::{Byzantine, Places, Relocation, Restart, System, SystemError};
 use protocol::NodeId;
@@ -41,7 +41,6 @@ pub struct Launcher {
     pub places: Places,
     /// What traced programs see of the host.
     pub surroundings: Surroundings,
-    pub quirks: Quirks,
     /// Nodes' timing.
     pub timing: Timing,
     /// The run's seed.

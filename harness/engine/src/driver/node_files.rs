@@ -451,7 +451,7 @@ impl Launcher {
         let init = init.collect::<Result<_, _>>()?;
         Ok(supervisor::Spec {
             user: None,
-            checks_daemons: processes.len() > 1 && !self.quirks.ignored_daemons,
+            checks_daemons: processes.len() > 1,
             init,
             processes,
             is_traced: false,

@@ -43,7 +43,7 @@ impl Launcher {
             ports.clear();
         }
 
-        (!self.quirks.no_node_surveys && (has_check || !has_commands)).then(|| Surveyor {
+        (has_check || !has_commands).then(|| Surveyor {
             node: node.clone(),
             takes_any_port: ports.is_empty() && has_clients && !has_commands,
             ports,

@@ -115,8 +115,14 @@ impl Recurrence {
     /// On the binary and the settings that failed, passes only show that the failure is rare.
     #[must_use]
     pub fn on_the_same_build(self) -> Recurrence {
+        Recurrence { is_same_build: true, ..self.never_gone() }
+    }
+
+    /// The conclusion from runs whose passes prove nothing.
+    #[must_use]
+    pub fn never_gone(self) -> Recurrence {
         let presence = if self.now.failed > 0 { Presence::Present } else { Presence::Undecided };
-        Recurrence { presence, needed: None, is_same_build: true, ..self }
+        Recurrence { presence, needed: None, ..self }
     }
 
     /// Whether more passes would show that the failure is gone.

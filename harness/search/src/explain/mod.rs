@@ -62,6 +62,11 @@ pub fn explain(
 ) -> anyhow::Result<Explanation> {
     let base = &replay.scenario;
     let replayed = launcher.run_on_sound_disk(base)?.context("cannot create a run directory")?;
+    let has_diverged = replayed.digest != replay.manifest.digest;
+    if has_diverged && !(launcher.should_stop)() {
+        replay.accept_divergence()?;
+    }
+
     let verdict = match &replayed.result {
         RunResult::Judged(verdict) if shows_failure(verdict, check) == Some(true) => verdict,
         _ if (launcher.should_stop)() => {
@@ -76,7 +81,7 @@ pub fn explain(
         }
         RunResult::NeverServed(why) | RunResult::Unsupported(why) => return Err(usage(why).into()),
     };
-    if replayed.digest != replay.manifest.digest {
+    if has_diverged {
         frontend.note("the replay differs from the recording: times and events are the replay's");
     }
 

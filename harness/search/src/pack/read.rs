@@ -85,13 +85,11 @@ fn open_archive(path: &Path) -> Result<PathBuf> {
 }
 
 /// Rebuilds the files of the recording host from the `contents` of a pack.
-pub fn unpack(mut listing: Listing, manifest: &Manifest, contents: &Path) -> Result<Unpacked> {
-    let unstated =
-        if manifest.quirks().no_node_surveys { Interface::FIRST } else { Interface::RECHECKS };
-    let interface = *listing.interface.get_or_insert(unstated);
+pub fn unpack(listing: Listing, manifest: &Manifest, contents: &Path) -> Result<Unpacked> {
     ensure!(
-        interface <= Interface::CURRENT,
-        "its helper programs have interface {interface}, and this version knows up to {}: use whitewater {} or later",
+        listing.interface == Some(Interface::CURRENT),
+        "its helper programs do not have interface {}, which this version needs: replay it with whitewater {}, \
+         or name your own build with --system",
         Interface::CURRENT,
         manifest.versions.whitewater.escape_debug()
     );

@@ -62,11 +62,9 @@ pub fn causes(recorded: &RunDir, replayed: &RunDir) -> Vec<String> {
             then.machine.kernel, now.machine.kernel
         ));
     }
+    all.extend(super::other_schedule(&then));
     all.extend(sentence("only the replay used", added));
     all.extend(sentence("the modification time differs for", touched));
-    if then.quirks().host_settings && then.virtual_unix_ns.is_some() {
-        all.push("an earlier version made the run, and did not record the host's /etc, limits or libraries".to_owned());
-    }
     all
 }
 

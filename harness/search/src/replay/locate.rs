@@ -126,12 +126,6 @@ fn compare_programs(
     prepared: &Prepared,
     frontend: &dyn Frontend,
 ) -> Result<(), UsageError> {
-    if prepared.backend().is_traced() && manifest.quirks().host_mounts {
-        frontend.note(
-            "an earlier version recorded this run, which depended on the environment: a replay may \
-             diverge, and a shrunk scenario may need another seed",
-        );
-    }
     let Some(recorded) = manifest.internal.inputs.clone() else { return Ok(()) };
     let programs = &prepared.snapshot().inputs.programs;
     let only_in = |a: &BTreeMap<String, _>, b: &BTreeMap<String, _>| {

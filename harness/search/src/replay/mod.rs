@@ -103,6 +103,21 @@ impl Replay {
         )))
     }
 
+    /// Whether the run was recorded under another schedule than this version's.
+    pub fn has_other_schedule(&self) -> bool {
+        other_schedule(&self.manifest).is_some()
+    }
+
+    /// Call this when the replay has diverged. Under another schedule it is then an unrelated run,
+    /// whose state must not be shown as the recorded one.
+    pub fn accept_divergence(&self) -> Result<(), UsageError> {
+        let Some(other) = other_schedule(&self.manifest) else { return Ok(()) };
+        Err(usage(format!(
+            "the replay diverged, because {other}: use that version, or find the failure again with \
+             `whitewater replay --variants 40`"
+        )))
+    }
+
     /// Replays `times` times, `jobs` at once, and stops at the first error.
     pub fn run(
         &self,
@@ -146,12 +161,30 @@ fn with_recorded_version(name: &str, manifest: &Manifest) -> String {
     }
 }
 
+/// The release that recorded a run.
+fn recorder(manifest: &Manifest) -> String {
+    release::name_of(&manifest.versions.whitewater, manifest.internal.commit.as_deref())
+}
+
+/// Says that a lockstep run has another schedule, if it does. Its seed may then give another run.
+fn other_schedule(manifest: &Manifest) -> Option<String> {
+    let is_same = manifest.internal.schedule == Some(release::SCHEDULE);
+    (manifest.scenario.mode == Mode::Lockstep && !is_same).then(|| {
+        format!(
+            "the run was recorded by version {}, whose schedule differs from that of {}",
+            recorder(manifest).escape_debug(),
+            release::name()
+        )
+    })
+}
+
 /// Describes the changes since the run was recorded.
 fn changes(manifest: &Manifest, is_deterministic: bool) -> Vec<String> {
     let mut notes = Vec::new();
-    let then = release::name_of(&manifest.versions.whitewater, manifest.internal.commit.as_deref());
-    let now = release::name();
-    if then != now || manifest.internal.schedule.is_some_and(|it| it != release::SCHEDULE) {
+    let (then, now) = (recorder(manifest), release::name());
+    if let Some(other) = other_schedule(manifest) {
+        notes.push(format!("{other}: only that version is sure to repeat it"));
+    } else if then != now {
         notes.push(format!(
             "the run was recorded by version {then}, this is {now}: the replay may diverge"
         ));

@@ -31,12 +31,7 @@ pub fn extracted(path: &Path, overrides: &Overrides) -> Result<PathBuf, UsageErr
 
 /// The manifest of a pack's replay, with the names of the original files. `None` for another run.
 pub fn with_originals(manifest: &Manifest) -> Option<Manifest> {
-    let mut originals = manifest.internal.originals.clone();
-    if originals.is_empty() {
-        // Earlier versions noted them only in the cache.
-        Unpacked::of(manifest.scenario.system.as_ref())?;
-        originals = originals::of(&manifest.scenario);
-    }
+    let originals = Some(&manifest.internal.originals).filter(|it| !it.is_empty())?;
 
     let mut manifest = manifest.clone();
     let original = |name: &str| match name
@@ -141,12 +136,10 @@ pub fn scenario(
         }
     };
 
-    // Old packs lack the file of their built-in system. The name becomes part of a path.
+    // The name of a built-in system becomes part of a path.
     let is_name = system.chars().all(|it| it.is_ascii_alphanumeric() || it == '-');
     let packed_text = pack.listing.system_file.as_deref().filter(|_| is_name);
-    let former =
-        (system == "postgres").then_some(include_str!("../../../systems/packed-postgres.toml"));
-    let file = match packed_text.or(former).or(built_in_text(system)) {
+    let file = match packed_text {
         Some(text) => {
             let file = pack.root.with_file_name(format!("{system}.toml")).display().to_string();
             results::write_atomically(file.as_ref(), text.as_bytes())?;

@@ -57,7 +57,7 @@ impl Prepared {
 
         // Several such nodes may share an entrypoint, and be the product.
         match Vec::from_iter(nodes.iter().filter(is_switch))[..] {
-            [only] if !self.quirks.faulted_switches => Some(only.clone()),
+            [only] => Some(only.clone()),
             _ => None,
         }
     }

@@ -59,8 +59,7 @@ impl Prepared {
     pub fn availability(&self, seed: u64) -> Option<Terms> {
         let terms = terms(&self.scenario, &self.built.system, self.timing())?;
         let promises = &self.built.system.promises;
-        let partial_partitions = !self.quirks.no_partial_partitions
-            && promises.serves_in_partial_partitions(&self.options(seed));
+        let partial_partitions = promises.serves_in_partial_partitions(&self.options(seed));
         let (nodes, cast) = (self.nodes(), self.byzantine(seed));
         let byzantine = (0..nodes.len()).filter(|at| cast.contains(&nodes[*at])).map(|at| 1 << at);
         Some(Terms {
@@ -87,7 +86,7 @@ impl Prepared {
         }
 
         // A turn that goes to a fault between nodes would be lost. Test hosts are nodes too.
-        let is_alone = self.nodes().len() == 1 && !self.quirks.peerless_faults;
+        let is_alone = self.nodes().len() == 1;
         if is_alone && cluster::nemesis::are_all(&self.scenario.faults) {
             kinds.retain(|it| !it.group.is_some_and(|group| group.acts_on_peer_messages()));
         }

@@ -91,11 +91,6 @@ impl Prepared {
         {
             kinds.retain(|it| it.assumes != Some(Assumption::Durable));
         }
-        if self.quirks.no_datagram_faults
-            && self.built.system.loses_only_datagrams(self.scenario.mode)
-        {
-            kinds.retain(|it| !it.is_message_fault() || self.is_named(it));
-        }
         if self.heuristics.has(Heuristic::PlainFaults) {
             super::pace::keep_plain(&mut kinds);
         }

@@ -50,7 +50,6 @@ impl Prepared {
             clients,
             recovery: self.recovery_plan(seed, &nodes),
             exits: self.exit_plan(seed, &nodes),
-            quirks: self.quirks,
             nodes,
         }
     }
@@ -68,7 +67,6 @@ impl Prepared {
             && self.disk(seed) == protocol::launch::Disk::ForgetUnsynced;
         let heuristics =
             if loses_power { heuristics } else { heuristics.without(Heuristic::SlowSyncs) };
-        let test_hosts = (!self.quirks.spared_test_hosts).then(|| system.test_hosts(nodes));
         let keeps_roles = scenario.keep_roles == Some(true);
         let hooked_upgrade = system.upgrade.clone().filter(|_| self.client_offers("upgrade"));
 
@@ -93,9 +91,8 @@ impl Prepared {
             can_halt: self.can_halt() && heuristics.has(Heuristic::Halts),
             aim: self.aim(),
             clock_errors_max: clock_errors_max(scenario, system),
-            test_hosts: test_hosts.unwrap_or_default(),
+            test_hosts: system.test_hosts(nodes),
             switch: self.fault_switch(),
-            has_loose_targets: self.quirks.loose_targets,
             membership: system.membership.clone(),
             actions: system
                 .described_actions()
@@ -113,7 +110,7 @@ impl Prepared {
             records_leaders: !can.virtual_time,
             keeps_roles,
             has_backoff: can.tcp_backoff,
-            follows_elections: !self.quirks.no_elections && self.only_traces_name_leaders()
+            follows_elections: self.only_traces_name_leaders()
                 || keeps_roles && self.reports_elections(),
         }
     }
@@ -168,36 +165,30 @@ impl Prepared {
             && self.heuristics.has(Heuristic::Rounds)
     }
 
-    /// `None` for a replay of a run that waited for a recovery in any case.
-    pub(super) fn quorum(&self, seed: u64, nodes: &[NodeId]) -> Option<Quorum> {
-        if self.quirks.waits_without_quorum {
-            return None;
-        }
-
+    pub(super) fn quorum(&self, seed: u64, nodes: &[NodeId]) -> Quorum {
         let system = &self.built.system;
         let members = nodes[..nodes.len() - system.spared(nodes)].to_vec();
         let count = self.byzantine(seed).members(&members).len();
         let declared = cluster::system::model::tolerated(&system.model, count as u32);
         let tolerates = declared.map_or(count.saturating_sub(1) / 2, |it| it as usize);
-        Some(Quorum { members, tolerates, serving: self.client_nodes(seed) })
+        Quorum { members, tolerates, serving: self.client_nodes(seed) }
     }
 
     fn recovery_plan(&self, seed: u64, nodes: &[NodeId]) -> RecoveryPlan {
         let (system, can) = (&self.built.system, self.backend().capabilities());
         RecoveryPlan {
             limit: self.recovery_limit(),
-            quorum: self.quorum(seed, nodes),
-            may_extend: can.virtual_time && !self.hooks.stays_down && !self.quirks.short_recovery,
-            awaits_replicas: !self.quirks.short_comparison,
+            quorum: Some(self.quorum(seed, nodes)),
+            may_extend: can.virtual_time && !self.hooks.stays_down,
             blocking: system.model.blocking.clone(),
             progress: system.family().progress,
             confirmation: system.promises.confirmation(),
             forwards: system.model.forwards && can.routes_messages,
-            durable_within: self.workloads.final_time(self.recovery_limit(), self.quirks),
-            read_at_each_node: self.workloads.read_at_each_node(self.quirks),
+            durable_within: self.workloads.final_time(self.recovery_limit()),
+            read_at_each_node: self.workloads.read_at_each_node(),
             verification_time: self
                 .workloads
-                .verification_time(self.scenario.time_limit.0, self.quirks),
+                .verification_time(self.scenario.time_limit.0),
         }
     }
 

@@ -4,7 +4,6 @@
 //! of this folder, and the sibling modules add methods to it.
 
 use cluster::host::command::Watch;
-use cluster::manifest::Quirks;
 use cluster::nemesis::schedule::heuristics::Heuristics;
 use cluster::system::test_commands::TestCommands;
 use cluster::system::{self, Backend, Options, System};
@@ -30,7 +29,6 @@ pub struct Prepared {
     pub heuristics: Heuristics,
     pub hooks: Hooks,
     pub(super) links: Links,
-    pub(super) quirks: Quirks,
     /// The host of the run that is replayed, as far as it can be restored.
     pub(super) restored: Option<engine::driver::Surroundings>,
     /// The turns after which a lockstep run is interrupted.
@@ -67,7 +65,7 @@ impl Prepared {
         let prepared = Prepared::with_system(scenario, built)?;
 
         cluster::secrets::seen::add(&prepared.scenario, Some(&prepared.snapshot().inputs), None);
-        Ok(prepared.with_packed_helpers())
+        Ok(prepared)
     }
 
     fn with_system(scenario: Settings, built: Built) -> Result<Prepared, UsageError> {
@@ -83,7 +81,6 @@ impl Prepared {
             workloads,
             hooks: Hooks::default(),
             links: Links::default(),
-            quirks: Quirks::default(),
             restored: None,
             stops: Vec::new(),
             syscalls_max: None,
@@ -113,9 +110,9 @@ impl Prepared {
         prepared.hooks.optional_sites = self.hooks.optional_sites;
         prepared.hooks.measures_coverage = self.hooks.measures_coverage;
         prepared.restored.clone_from(&self.restored);
-        (prepared.quirks, prepared.stops) = (self.quirks, self.stops.clone());
+        prepared.stops.clone_from(&self.stops);
         prepared.syscalls_max = self.syscalls_max;
-        Ok(prepared.with_stalls(!self.quirks.no_stalls))
+        Ok(prepared)
     }
 
     /// The same run, in which a JVM has sites unless the scenario refuses them.

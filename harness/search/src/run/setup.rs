@@ -55,7 +55,6 @@ impl Prepared {
             byzantine: self.byzantine(seed),
             places: self.built.places.clone(),
             surroundings: self.surroundings(),
-            quirks: self.quirks,
             timing: scenario.timing,
             seed,
             // A deterministic run must not depend on the wall clock.
@@ -81,7 +80,7 @@ impl Prepared {
     /// A user's own binary may need the user's environment.
     pub(super) fn portable(&self) -> Option<Portable> {
         let is_own = self.binary().is_some() || self.built.system.commands.is_some();
-        (self.backend().is_traced() && !self.quirks.host_paths && !is_own)
+        (self.backend().is_traced() && !is_own)
             .then(|| Portable::of(&self.scenario.system, &self.built.system, &self.built.places))?
     }
 
@@ -144,10 +143,7 @@ impl Prepared {
             ops_per_key: u64::from(self.scenario.ops_per_key),
             unknowns_per_key: u64::from(self.scenario.unknowns_per_key),
         };
-        let mut workload = self.workloads.begin(&settings, self.built.system.keys(), nodes)?;
-        if !self.quirks.acknowledged_only {
-            workload.confirm_reads();
-        }
+        let workload = self.workloads.begin(&settings, self.built.system.keys(), nodes)?;
         Ok(match &self.hooks.workload {
             Some(wrap) => Generators::new(vec![(self.scenario.workload.clone(), wrap(workload))]),
             None => workload,
@@ -168,7 +164,7 @@ impl Prepared {
         subnet: Option<String>,
         workload: &Generators,
     ) -> Manifest {
-        let parts = self.workloads.parts(workload, self.recovery_limit(), self.quirks);
+        let parts = self.workloads.parts(workload, self.recovery_limit());
         let first = &parts[0];
         let is_foreign = self.built.system.client.is_some();
         let traces =
@@ -222,38 +218,25 @@ impl Prepared {
 
         if self.backend().is_traced() {
             manifest.virtual_unix_ns = Some(begins_ns(self.scenario.date));
-            manifest.internal.repeats_with = (!self.quirks.host_paths).then(|| self.repeats_with());
+            manifest.internal.repeats_with = Some(self.repeats_with());
             manifest.internal.host =
-                self.surroundings().host.filter(|_| !self.quirks.host_settings);
-            manifest.internal.hides_computer = !self.quirks.host_mounts;
+                self.surroundings().host;
         }
 
         if self.is_packed() {
             manifest.internal.originals = system::originals::of(&self.scenario);
         }
 
-        manifest.internal.awaits_events = !self.quirks.busy_polls;
-        manifest.internal.surveys_nodes = !self.quirks.no_node_surveys;
-        manifest.internal.awaits_replicas = !self.quirks.short_comparison;
-        manifest.internal.compares_blank_lines = !self.quirks.no_blank_lines;
-        manifest.internal.checks_convergence = !self.quirks.no_convergence;
-        manifest.internal.keys_draws = !self.quirks.shared_streams;
-        manifest.internal.staggers_yields = !self.quirks.even_yields;
-        manifest.internal.follows_elections = !self.quirks.no_elections;
-        manifest.internal.drops_acks = !self.quirks.unblockable_acks;
-        manifest.internal.examines_jvms = !self.quirks.opaque_jvms;
         manifest.internal.allow_uncaught.clone_from(&self.built.system.allow_uncaught);
         manifest.internal.catalogues = self.catalogues();
         manifest.internal.untested_parts = self.untested_parts();
         manifest.internal.untested_parts.extend(self.untested_power_loss(seed));
-        manifest.internal.silences = (!self.quirks.no_silences).then(Default::default);
-        manifest.internal.quorum = self.quorum(seed, nodes);
+        manifest.internal.silences = Some(Default::default());
+        manifest.internal.quorum = Some(self.quorum(seed, nodes));
         manifest.internal.has_sql = self.built.system.sql().is_some();
         manifest.internal.needs_majority = self.built.system.model.needs_majority;
         manifest.internal.commit = release::commit().map(str::to_owned);
-        manifest.internal.draws_datagram_faults = !self.quirks.no_datagram_faults
-            && self.built.system.loses_only_datagrams(self.scenario.mode);
-        manifest.internal.schedule = self.schedule_version();
+        manifest.internal.schedule = Some(release::SCHEDULE);
         manifest.internal.system_name = Some(self.built.system.name.clone());
         manifest.internal.evidence =
             self.scenario.expect.as_ref().and_then(|it| it.evidence.clone());
@@ -264,7 +247,6 @@ impl Prepared {
             .known_bugs
             .iter_mut()
             .for_each(|it| it.is_candidate |= self.is_other_build());
-        manifest.internal.draws_stalls = self.draws(|name| name == stall::KIND.name);
         manifest.internal.kills_discard_state = self.kills_discard_state(seed);
         manifest.internal.keys = Some(self.built.system.keys());
         manifest.internal.availability = self.availability(seed);
@@ -273,7 +255,7 @@ impl Prepared {
             manifest.internal.commands = Some(Default::default());
             manifest.internal.history_model = commands.history.clone();
         }
-        manifest.internal.service = (!self.quirks.no_service_evidence).then(Default::default);
+        manifest.internal.service = Some(Default::default());
         manifest.services = self.built.system.services(nodes);
         note_parts(&mut manifest, &parts);
         manifest

@@ -118,7 +118,7 @@ impl Prepared {
         mut moved: Vec<(PathBuf, PathBuf)>,
     ) -> Prepared {
         self.built.system.alarms.clone_from(&other.built.system.alarms);
-        (self.quirks, self.syscalls_max) = (other.quirks, other.syscalls_max);
+        self.syscalls_max = other.syscalls_max;
 
         let Surroundings { host, relocation } = other.surroundings();
         let fixed = host.iter().flat_map(|it| &it.mounts).map(|(own, seen)| (own, seen));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use checker::transactions::{Isolation, Level};
 use checker::value::Value;
 use checker::{message_stream, revisioned};
-use cluster::manifest::{Manifest, Quirks};
+use cluster::manifest::Manifest;
 use cluster::programs::api::ApiGenerator;
 use cluster::programs::{self, OwnWorkload, ProgramGenerator};
 use cluster::system::test_commands::{self, TestCommands};
@@ -279,7 +279,7 @@ impl Workloads {
     }
 
     /// Whether the check `durability` applies to the workload.
-    fn checks_durability(&self, chosen: &Chosen, quirks: Quirks) -> bool {
+    fn checks_durability(&self, chosen: &Chosen) -> bool {
         if !chosen.transacts() {
             return chosen.verifies_writes();
         }
@@ -287,26 +287,26 @@ impl Workloads {
             return false;
         }
         // An isolation level alone does not make the replicas of a register agree.
-        let is_alone = self.client_nodes == 1 && !quirks.acknowledged_only;
+        let is_alone = self.client_nodes == 1;
         let must_agree = is_alone
             || self.promises.reads != Reads::Linearizable
             || self.has_sql && self.client_nodes > 1;
-        chosen.appends() || must_agree && !quirks.no_convergence
+        chosen.appends() || must_agree
     }
 
     /// The indexes of the workloads of transactions that end with reads at each node.
-    pub fn read_at_each_node(&self, quirks: Quirks) -> Vec<usize> {
+    pub fn read_at_each_node(&self) -> Vec<usize> {
         let applies =
-            |&at: &usize| self.all[at].transacts() && self.checks_durability(&self.all[at], quirks);
+            |&at: &usize| self.all[at].transacts() && self.checks_durability(&self.all[at]);
         let parts = Vec::from_iter((0..self.all.len()).filter(applies));
 
         // The ordinary final reads of lists already wait for one node.
         let is_redundant = self.client_nodes == 1 && parts.iter().all(|&at| self.all[at].appends());
-        if quirks.no_convergence || is_redundant { Vec::new() } else { parts }
+        if is_redundant { Vec::new() } else { parts }
     }
 
     /// Whether the workload's checks enforce the limit that `promises.reads` puts on stale reads.
-    fn enforces_reads(&self, chosen: &Chosen, quirks: Quirks) -> bool {
+    fn enforces_reads(&self, chosen: &Chosen) -> bool {
         let Some(entry) = chosen.entry() else {
             return match self.promises.reads {
                 Reads::Linearizable => true,
@@ -318,7 +318,6 @@ impl Workloads {
         match (self.promises.reads, entry.need) {
             (Reads::Linearizable, _) | (Reads::Within(_), Need::FreshReads) => true,
             (_, Need::Transactions) if self.has_fresh_transactions() => true,
-            (_, Need::Transactions) if quirks.no_convergence => false,
             (Reads::Within(_), need) => need == Need::Transactions,
             // Each client of a set makes its final reads at one node.
             (Reads::Eventual, Need::FreshReads) => {
@@ -327,7 +326,7 @@ impl Workloads {
             (Reads::Eventual, _) => {
                 entry.is_copied
                     || chosen.name() == message_stream::NAME
-                    || self.checks_durability(chosen, quirks)
+                    || self.checks_durability(chosen)
             }
         }
     }
@@ -337,32 +336,31 @@ impl Workloads {
         &self,
         chosen: &Chosen,
         recovery_limit: Duration,
-        quirks: Quirks,
     ) -> Option<Duration> {
         let staleness = match self.promises.reads {
             Reads::Within(span) => span.0,
             Reads::Eventual => CONVERGENCE,
             Reads::Linearizable => Duration::ZERO,
         };
-        self.checks_durability(chosen, quirks).then(|| recovery_limit.max(staleness))
+        self.checks_durability(chosen).then(|| recovery_limit.max(staleness))
     }
 
     /// The extra time for final operations. Each stream and consumer may be a separate consensus
     /// group, and only the final operations on it show whether it has recovered.
-    pub fn final_time(&self, recovery_limit: Duration, quirks: Quirks) -> Option<Duration> {
+    pub fn final_time(&self, recovery_limit: Duration) -> Option<Duration> {
         let has_streams = self.all.iter().any(|it| it.name() == message_stream::NAME);
         let of_streams = has_streams.then(|| recovery_limit.max(STREAM_RECOVERY_MIN));
         self.all
             .iter()
-            .filter_map(|it| self.durable_within(it, recovery_limit, quirks))
+            .filter_map(|it| self.durable_within(it, recovery_limit))
             .chain(of_streams)
             .max()
     }
 
     /// The extra time in which the final reads may read every written key at several nodes.
-    pub fn verification_time(&self, time_limit: Duration, quirks: Quirks) -> Duration {
+    pub fn verification_time(&self, time_limit: Duration) -> Duration {
         let is_needed = self.all.iter().any(Chosen::verifies_writes)
-            || !self.read_at_each_node(quirks).is_empty();
+            || !self.read_at_each_node().is_empty();
         if is_needed { time_limit.saturating_mul(3) } else { Duration::ZERO }
     }
 
@@ -371,22 +369,21 @@ impl Workloads {
         &self,
         behaviours: &Generators,
         recovery_limit: Duration,
-        quirks: Quirks,
     ) -> Vec<Part> {
         let part = |((name, judged_by), chosen): ((&str, ModelRef), &Chosen)| {
             let WorkloadModel { name: model, init } = recorded(&judged_by);
-            let is_enforced = self.enforces_reads(chosen, quirks);
+            let is_enforced = self.enforces_reads(chosen);
             let mut part = Part {
                 workload: name.to_owned(),
                 model,
                 init,
                 consistency: None,
                 reads_within: None,
-                durable_within: self.durable_within(chosen, recovery_limit, quirks).map(Span),
+                durable_within: self.durable_within(chosen, recovery_limit).map(Span),
                 unchecked_reads: (!is_enforced).then(|| self.promises.reads.to_string()),
                 may_lose_writes: chosen.transacts()
                     && !self.has_fresh_transactions()
-                    && !self.checks_durability(chosen, quirks),
+                    && !self.checks_durability(chosen),
             };
 
             if chosen.transacts() {
@@ -537,7 +534,6 @@ mod tests {
         Ok(workloads.parts(
             &workloads.begin(&settings, Keys::Text, &[]).unwrap(),
             scenario.recovery_limit.0,
-            Quirks::default(),
         ))
     }
 

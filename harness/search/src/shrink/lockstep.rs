@@ -618,9 +618,7 @@ fn start_from_run(
     let is_over = || job.is_over(job.budget() / RESERVE_DIVISOR) || (job.launcher.should_stop)();
     // A user who names only a check accepts any of its failures.
     let accepts_any = check.is_check() && !job.target.violated.contains(check);
-    // An older version may have given the finding a coarser signature.
-    let is_current = !manifest.quirks().no_silences;
-    let mut original = violated.filter(|_| is_traced && is_current && !accepts_any).cloned();
+    let mut original = violated.filter(|_| is_traced && !accepts_any).cloned();
     let is_hang = original.as_ref().is_some_and(judge::is_located_hang);
     if is_hang && job.prepared.runs_alone() {
         // A single node is much cheaper to wait for, and a lock is local to it.

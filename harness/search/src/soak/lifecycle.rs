@@ -235,7 +235,7 @@ impl Soak {
         let as_planned = |(prepared, cell): (&Prepared, &Cell)| {
             let mut prepared = prepared.for_scenario(cell.scenario.clone())?;
             prepared.link_first_run_only();
-            anyhow::Ok(prepared.with_stalls(plan.may_draw_stalls))
+            anyhow::Ok(prepared)
         };
         let prepared: Vec<Prepared> =
             prepared.iter().zip(&plan.cells).map(as_planned).collect::<Result<_, _>>()?;

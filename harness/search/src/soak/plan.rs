@@ -84,9 +84,6 @@ pub struct Plan {
     /// The build on which failed runs are repeated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base: Option<PlannedBase>,
-    /// False in a soak from before stalls existed, whose failed seeds must keep their schedules.
-    #[serde(default)]
-    pub may_draw_stalls: bool,
     /// Whether the user chose the search.
     #[serde(skip)]
     pub is_search_given: bool,
@@ -282,7 +279,6 @@ impl Plan {
             alarms: BTreeSet::new(),
             base: None,
             is_search_given: false,
-            may_draw_stalls: true,
             began_unix_ms,
         }
     }

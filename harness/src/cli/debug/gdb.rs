@@ -69,6 +69,9 @@ pub fn serve<T: Send>(
             Outcome::Ended { difference, digest_holds } => (difference, digest_holds),
             Outcome::Cancelled => return Ok(exit_code::UNKNOWN),
         };
+        if found.is_some() || digest_holds == Some(false) {
+            replay.accept_divergence()?;
+        }
         difference = found.map(report_difference);
         Ok(if difference.is_some() { exit_code::UNKNOWN } else { report_digest(digest_holds) })
     };
@@ -76,7 +79,10 @@ pub fn serve<T: Send>(
     let served = session::serve(scope, &mut run, |attachment| {
         // The latest records are still buffered, so only a difference is conclusive.
         let early = current_run().as_ref().and_then(|it| divergence(recorded, it, 0).ok()?);
-        early.filter(|_| !window.is_quiet).map(report_difference);
+        if let Some(difference) = early.filter(|_| !window.is_quiet) {
+            replay.accept_divergence()?;
+            report_difference(difference);
+        }
         client(attachment)
     })?;
     Ok(Debugged { client: served.client, is_same: served.code == exit_code::VALID, difference })

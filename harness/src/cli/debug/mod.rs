@@ -247,6 +247,8 @@ fn freeze_node(
         let is_same = difference.is_none();
         if is_same {
             gdb::report_digest(None);
+        } else {
+            replay.accept_divergence()?;
         }
         let code =
             inspect(arguments, frozen, &replay.manifest.nodes[node], at, reporter(difference))?;

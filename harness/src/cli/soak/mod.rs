@@ -289,7 +289,6 @@ fn prepare(arguments: &Arguments, known: Known) -> Result<Soak, String> {
         base,
         alarms: alarms(&prepared),
         is_search_given: arguments.search.is_some(),
-        may_draw_stalls: true,
         heuristics_off: guide::switched_off(),
         began_unix_ms: machine::unix_ns() / 1_000_000,
         cells,

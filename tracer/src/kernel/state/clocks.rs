@@ -13,10 +13,6 @@ impl Kernel {
         self.page.use_readings();
     }
 
-    pub(crate) fn stagger_clock_yields(&self) {
-        self.page.stagger_yields();
-    }
-
     /// The next readings of the thread's host; `None` unless draws are keyed.
     fn readings(&self, at: usize) -> Option<Readings> {
         let (host, now) = (self.host(at), self.scheduler.now());

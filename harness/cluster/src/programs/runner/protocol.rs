@@ -38,7 +38,7 @@ pub struct Spec {
     /// Whether any container may signal `setup_complete`.
     pub is_project: bool,
     pub start_limit: Duration,
-    /// Whether exposed ports are awaited until the start limit.
+    /// Always true. It is part of the [interface](crate::manifest::Interface) of packed helpers.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_ports: bool,
     /// The run directory, as the runner sees it.
@@ -240,26 +240,4 @@ pub struct Survey {
     pub entrypoint_failure: Option<(u64, Exited)>,
     /// The outcomes in the history so far, by kind of operation.
     pub history: BTreeMap<String, Outcomes>,
-}
-
-#[cfg(test)]
-mod tests {
-    use serde::de::DeserializeOwned;
-
-    use super::*;
-
-    fn assert_unchanged<T: Serialize + DeserializeOwned>(text: &str) {
-        let written = serde_json::to_string_pretty(&serde_json::from_str::<T>(text).unwrap());
-        assert_eq!(written.unwrap(), text, "packs have old helpers: see `manifest::Interface`");
-    }
-
-    #[test]
-    fn the_helpers_in_a_pack_of_interface_1_get_the_specs_that_they_know() {
-        assert_unchanged::<Spec>(include_str!(
-            "../../../../tests/fixtures/released/interface-1/runner.json"
-        ));
-        assert_unchanged::<crate::host::supervisor::Spec>(include_str!(
-            "../../../../tests/fixtures/released/interface-1/supervisor.json"
-        ));
-    }
 }

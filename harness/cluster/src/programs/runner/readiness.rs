@@ -109,9 +109,7 @@ impl Runner {
         }
         let first_asked = *self.state().waits.entry(subject).or_insert_with(Instant::now);
         let Some(why) = closed(node, &state.ports) else {
-            if self.spec.awaits_ports {
                 self.state().opened.entry(node.to_owned()).or_insert(first_asked.elapsed());
-            }
             return None;
         };
         (has_waited && incarnation == 0 || self.may_open(node, first_asked.elapsed()))
@@ -120,8 +118,8 @@ impl Runner {
 
     /// Whether a container may still open an exposed port.
     fn may_open(&self, node: &str, waited: Duration) -> bool {
-        if waited <= PORT_GRACE || !self.spec.awaits_ports {
-            return waited <= PORT_GRACE;
+        if waited <= PORT_GRACE {
+            return true;
         }
         if let Some(first) = self.state().opened.get(node) {
             return waited <= *first * 2;

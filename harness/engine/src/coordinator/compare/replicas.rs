@@ -67,14 +67,12 @@ pub struct Replicas {
     until: Nanos,
     compared: usize,
     differing: Vec<Json>,
-    /// The end of the recovery limit, until which an unavailable replica is awaited. An old run has none.
-    pub recovery_end: Option<Nanos>,
+    /// The end of the recovery limit, until which an unavailable replica is awaited.
+    pub recovery_end: Nanos,
     /// The first such refusal since all nodes last answered.
     unavailable_since: Option<Nanos>,
     unserved: Vec<Unserved>,
     pub wait_limit: Option<WaitLimit>,
-    /// Whether the other nodes are still compared after one has failed. An old run stops there.
-    pub goes_on_without_node: bool,
     /// Without one, no replica is expected to return or to converge.
     pub has_quorum: bool,
     began: Nanos,
@@ -105,11 +103,10 @@ impl Replicas {
             until: 0,
             compared: 0,
             differing: Vec::new(),
-            recovery_end: None,
+            recovery_end: 0,
             unavailable_since: None,
             unserved: Vec::new(),
             wait_limit: None,
-            goes_on_without_node: false,
             has_quorum: true,
             began: 0,
             unconverged: None,
@@ -202,7 +199,7 @@ impl Replicas {
                     reply,
                     Ok(AnyReply::Known(Reply::Error { code: TEMPORARILY_UNAVAILABLE, .. }))
                 );
-                self.failed(now, &why, is_refused && self.recovery_end.is_some());
+                self.failed(now, &why, is_refused);
             }
         }
     }
@@ -213,7 +210,7 @@ impl Replicas {
         let is_first = self.unserved.iter().all(|it| it.unavailable_at.is_none());
         let outage_end =
             self.unavailable_since.filter(|_| is_first && self.has_quorum).map(|since| {
-                since.saturating_add(nanos(CONVERGENCE_TIMEOUT)).max(self.recovery_end.unwrap_or(0))
+                since.saturating_add(nanos(CONVERGENCE_TIMEOUT)).max(self.recovery_end)
             });
         let node = &self.nodes[self.answers.len()];
         let is_awaited = self
@@ -241,14 +238,13 @@ impl Replicas {
         });
 
         // The failure of one node or replica may be known, and must not hide a difference elsewhere.
-        if !is_unavailable && self.goes_on_without_node {
+        if !is_unavailable {
             self.nodes.remove(at);
             (self.until, self.progressed_at) = (now.saturating_add(self.convergence_time()), None);
         } else {
             self.queue.pop_front();
         }
-        let must_stop = !self.goes_on_without_node && self.unserved[0].unavailable_at.is_none();
-        if must_stop || self.nodes.is_empty() || self.unserved.len() >= UNSERVED_MAX {
+        if self.nodes.is_empty() || self.unserved.len() >= UNSERVED_MAX {
             self.queue.clear();
         }
     }
@@ -259,7 +255,7 @@ impl Replicas {
         }
 
         // A replica that returns within the recovery limit needs time to catch up.
-        if self.unavailable_since.take().is_some_and(|since| Some(since) < self.recovery_end) {
+        if self.unavailable_since.take().is_some_and(|since| since < self.recovery_end) {
             self.until = now.saturating_add(self.convergence_time());
         }
 
@@ -346,7 +342,7 @@ mod tests {
         let plan = ClientPlan { count: 4, nodes, has_local_reads: true, ..ClientPlan::default() };
         let mut replicas = Replicas::new(&plan, Duration::ZERO).unwrap();
         keys.iter().for_each(|key| replicas.used(&json!(key)));
-        (replicas.recovery_end, replicas.goes_on_without_node) = (Some(RECOVERY_END), true);
+        replicas.recovery_end = RECOVERY_END;
         replicas.wait_limit = Some(WaitLimit { longest: RECOVERY_END, ..WaitLimit::default() });
         replicas.begin(0, vec![json!("a")]);
         loop {

@@ -105,8 +105,6 @@ pub struct Rounds {
     locality: Option<Locality>,
     /// The passes that have read the nodes although the last fence could not be written.
     unfenced_passes: u32,
-    /// False in the replay of an old run.
-    reads_without_fence: bool,
     /// Whether every running node has shown the current fence.
     is_complete: bool,
 }
@@ -155,12 +153,10 @@ impl Rounds {
                 own.api.clone(),
                 plan.clients.count + 1,
                 plan.clients.op_timeout,
-                plan.quirks,
             ),
             states: States::new(own.api.clone()),
             locality: None,
             unfenced_passes: 0,
-            reads_without_fence: !plan.quirks.waits_without_quorum,
             is_complete: false,
             plan: own,
         })
@@ -516,7 +512,7 @@ impl Rounds {
             self.states.results.end = lagging.or(Some(FinalState::Unread(self.problem())));
             self.states.results.unread = ends;
 
-            match self.states.fence.is_none() && self.reads_without_fence {
+            match self.states.fence.is_none() {
                 true => self.begin_unfenced_pass(self.unread(context.nodes), context),
                 false => self.goal = None,
             }

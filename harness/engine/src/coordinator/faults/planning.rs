@@ -81,7 +81,7 @@ impl Faults {
             nodes: views,
             targets,
             params,
-            needs_all_targets: pending.is_scripted && !self.plan.has_loose_targets,
+            needs_all_targets: pending.is_scripted,
             lasts: pending.lasts,
             max_non_voters: self.operator.rejoin.as_ref().and_then(|it| it.rules.max_non_voters),
             keeps_connections: self.plan.schedule.confirmation().is_some(),

@@ -15,7 +15,7 @@ impl Coordinator {
         if self.is_stopping() {
             return None;
         }
-        let detector = self.detector.as_ref()?;
+        let detector = &self.detector;
 
         let can_ask =
             self.is_under_faults() && self.health_probe.as_ref().is_some_and(|it| it.can_ask());
@@ -23,7 +23,7 @@ impl Coordinator {
 
         // Before a restart, every node must show that it does not hang.
         let restart_due_at = self.faults.restart_due_at;
-        let unheard = if can_ask && !self.quirks.unasked_restarts {
+        let unheard = if can_ask {
             detector.unheard(restart_due_at.unwrap_or(now))
         } else {
             None
@@ -38,7 +38,7 @@ impl Coordinator {
 
     /// Sends the next retry if it is due. Returns whether the run must wait for an answer.
     pub(crate) fn retry_unanswered(&mut self, now: Nanos, out: &mut Vec<Action>) -> bool {
-        let Some(detector) = &mut self.detector else { return false };
+        let detector = &mut self.detector;
         while self.clients.pending() == 0
             && let Some(retry) = detector.retry(now)
         {
@@ -66,15 +66,11 @@ impl Coordinator {
 
     /// Whether to record the nodes' stacks. In real time, only a JVM shows them.
     pub(crate) fn needs_stacks(&self) -> bool {
-        let may_have_stacks = self.is_deterministic || !self.quirks.opaque_jvms;
-        let Some(detector) = self.detector.as_ref().filter(|_| may_have_stacks) else {
-            return false;
-        };
-        self.seems_stuck || detector.silences().iter().any(|it| it.overdue_ns.is_some())
+        self.seems_stuck || self.detector.silences().iter().any(|it| it.overdue_ns.is_some())
     }
 
     pub(crate) fn note_silences(&self, out: &mut Vec<Action>) {
-        let Some(detector) = &self.detector else { return };
+        let detector = &self.detector;
         let (probes, late_probes) = (self.host_load.probes, self.host_load.late_probes);
         let silences = Silences {
             all: detector.silences(),

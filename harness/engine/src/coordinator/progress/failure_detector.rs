@@ -76,11 +76,7 @@ pub struct FailureDetector {
     blocking: Vec<String>,
     /// Whether the workload is `api`, whose requests are the user's command templates.
     is_api: bool,
-    /// Whether a node must answer local reads if another does. False in the replay of an old run.
-    owes_local_reads: bool,
     grace: Grace,
-    /// False in the replay of an old run.
-    probes_starting_nodes: bool,
     is_virtual: bool,
     /// A request that takes this long has timed out.
     timeout: Nanos,
@@ -116,31 +112,22 @@ pub struct FailureDetector {
 }
 
 impl FailureDetector {
-    /// `None` for the replay of a run that predates the detector.
-    pub fn new(plan: &Plan) -> Option<FailureDetector> {
-        if plan.quirks.no_silences {
-            return None;
-        }
-
+    pub fn new(plan: &Plan) -> FailureDetector {
         // A client program's own timeout may expire a little earlier.
         let timeout = nanos(plan.clients.op_timeout).max(TIMEOUT_MIN) / 10 * 9;
-        let own_timeout_min =
-            if plan.quirks.own_timeouts { timeout } else { timeout.min(TIMEOUT_MIN) };
 
-        Some(FailureDetector {
+        FailureDetector {
             ids: plan.nodes.clone(),
             nodes: plan.nodes.iter().map(|_| NodeState::default()).collect(),
             blocking: plan.recovery.blocking.clone(),
             is_api: plan.rounds.is_some(),
-            owes_local_reads: !plan.quirks.waits_without_quorum,
             is_virtual: plan.is_deterministic,
             grace: Grace {
                 running: if plan.is_deterministic { PROBE_AFTER } else { REAL_TIME_PROBE_AFTER },
                 starting: Nanos::MAX,
             },
-            probes_starting_nodes: !plan.quirks.unasked_restarts,
             timeout,
-            own_timeout_min,
+            own_timeout_min: timeout.min(TIMEOUT_MIN),
             longest: nanos(plan.recovery.longest_wait()),
             operations: BTreeMap::new(),
             in_flight: BTreeMap::new(),
@@ -157,7 +144,7 @@ impl FailureDetector {
             retries: 0,
             hung: Vec::new(),
             timeouts: BTreeMap::new(),
-        })
+        }
     }
 
     fn index(&self, node: &NodeId) -> Option<usize> {
@@ -180,7 +167,7 @@ impl FailureDetector {
 
     fn invoked(&mut self, now: Nanos, Invoke { client, f, key, value, .. }: &Invoke) {
         // Clients begin once the cluster serves, so this is the duration of its first start.
-        if self.first_asked_at.is_none() && self.probes_starting_nodes {
+        if self.first_asked_at.is_none() {
             self.grace.starting = now.max(self.grace.running);
         }
         self.first_asked_at.get_or_insert(now);
@@ -357,7 +344,6 @@ impl FailureDetector {
 
         // If one node answers local reads, then so must every node that has started.
         kind == LOCAL
-            && self.owes_local_reads
             && self.nodes[node].has_started
             && self.nodes.iter().any(|other| other.served.contains(LOCAL))
     }

@@ -189,7 +189,6 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
         },
         recovery: RecoveryPlan {
             quorum: None,
-            awaits_replicas: true,
             blocking: Vec::new(),
             limit: seconds(20),
             may_extend: true,
@@ -201,7 +200,6 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
             verification_time: seconds(0),
         },
         exits: ExitPlan { durable: true, ..ExitPlan::default() },
-        quirks: Default::default(),
         workload: register(&settings),
     }
 }

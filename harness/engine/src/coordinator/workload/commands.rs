@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use cluster::host::crash_log;
 use cluster::host::guardian::ExitStatus;
-use cluster::manifest::{CommandFailure, CommandResults, Quirks, STOPPED};
+use cluster::manifest::{CommandFailure, CommandResults, STOPPED};
 use cluster::programs::runner::{Exited, Lost, Request, Survey};
 use cluster::system::test_commands::{ENTRYPOINT, Kind, TestCommand, Violation};
 use nix::libc::{SIGALRM, SIGPIPE, SIGTERM};
@@ -99,7 +99,6 @@ struct Control {
 pub(crate) struct Scheduler {
     selection: Selection,
     control: Control,
-    quirks: Quirks,
     /// Whether a driver was killed with its node.
     has_lost_driver: bool,
     /// For each client: its process id in the history, and its running command.
@@ -149,7 +148,6 @@ impl Scheduler {
 
         Some(Scheduler {
             control,
-            quirks: plan.quirks,
             has_lost_driver: false,
             service: CommandService::new(&selection.commands, has_shared_links),
             selection,
@@ -202,7 +200,7 @@ impl Scheduler {
     }
 
     fn survey_at(&mut self, due: Nanos) {
-        self.control.survey_due = (!self.quirks.no_service_evidence).then_some(due);
+        self.control.survey_due = Some(due);
     }
 
     /// Starts the drivers. One driver is queued first, because the final commands may rely on a
@@ -321,7 +319,7 @@ impl Scheduler {
 
     pub fn is_idle(&self, now: Nanos) -> bool {
         let is_surveying = self.control.survey_due.is_some()
-            || self.control.is_asking && !self.quirks.no_service_evidence;
+            || self.control.is_asking;
         self.have_commands_ended(now) && !is_surveying
     }
 
@@ -453,7 +451,7 @@ impl Scheduler {
         // Prefer awaited commands only on every second turn, because they may depend on the other
         // commands.
         let is_awaited =
-            |it: &TestCommand| self.service.awaits(&it.name) && !self.quirks.short_recovery;
+            |it: &TestCommand| self.service.awaits(&it.name);
         if self.ticks.is_multiple_of(2) && candidates.iter().any(is_awaited) {
             candidates.retain(is_awaited);
         }
@@ -563,8 +561,7 @@ impl Scheduler {
             None => status.to_string(),
         };
 
-        let is_idle = !self.quirks.no_service_evidence
-            && command.kind.runs_under_faults()
+        let is_idle = command.kind.runs_under_faults()
             && replies.are_none();
         self.results.idle += u64::from(is_ok && is_idle);
         let outcome = match is_ok {
@@ -580,8 +577,7 @@ impl Scheduler {
         };
         self.complete(client, &command, invocation, outcome, out);
 
-        if !self.quirks.short_recovery
-            && command.kind.phase() == Kind::After.phase()
+        if command.kind.phase() == Kind::After.phase()
             && self.queue.is_empty()
         {
             self.due = now.saturating_add(nanos(CRASH_GRACE));

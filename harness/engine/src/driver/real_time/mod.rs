@@ -310,7 +310,6 @@ impl RealTime {
             }
             RealTransport::Stdio(peers) => {
                 let config = RouterConfig {
-                    limits_duplicates: true,
                     nodes: plan.nodes.clone(),
                     clients: names,
                     peers,

@@ -425,7 +425,7 @@ impl<T> Sim<T> {
         }
         drop(self.message_log);
         let mut digest = std::mem::take(&mut self.records.digest);
-        for path in events.iter().filter(|_| !self.launcher.quirks.digest_without_events) {
+        for path in &events {
             if let Err(error) = digest.events(self.launcher.run_dir.path(), path) {
                 self.records.fail(format!("cannot read {}: {error}", path.display()));
             }

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::manifest::Quirks;
 use cluster::programs::runner::{Answer, Request, shows_fence};
 use cluster::system::api::{Api, FIRST_FENCE, Lines, Read};
 use cluster::words::truncate;
@@ -47,7 +46,6 @@ pub enum Reading {
 
 pub struct Scanner {
     api: Arc<Api>,
-    quirks: Quirks,
     pub reader: Reader,
     fence: u64,
     /// The nodes that remain, the next one last.
@@ -66,14 +64,12 @@ impl Scanner {
         api: Arc<Api>,
         client: ClientIndex,
         op_timeout: Duration,
-        quirks: Quirks,
     ) -> Scanner {
         // The runner applies the timeout to each command.
         let timeout = op_timeout.saturating_mul(api.reads.len() as u32 + 3);
         let reader = Reader::new(client).with_timeout(timeout);
         Scanner {
             api,
-            quirks,
             reader,
             fence: 0,
             queue: Vec::new(),
@@ -161,7 +157,7 @@ impl Scanner {
 
     fn lines(&self, answers: &[Answer]) -> BTreeMap<usize, Lines> {
         let all = self.api.reads.iter().zip(answers).enumerate();
-        let compared = all.filter(|(_, (_, it))| !it.is_refused && !self.quirks.no_blank_lines);
+        let compared = all.filter(|(_, (_, it))| !it.is_refused);
         compared.filter_map(|(at, (read, it))| Some((at, read.lines(&it.text)?))).collect()
     }
 

@@ -133,7 +133,6 @@ impl Lockstep {
         let clients = (0..plan.senders()).map(client_name);
         let clients: Vec<NodeId> = clients.chain(services::NAMES.map(NodeId::new)).collect();
         let router = Router::new(RouterConfig {
-            limits_duplicates: !plan.quirks.unlimited_duplicates,
             nodes: plan.nodes.clone(),
             clients: clients.clone(),
             peers,

@@ -143,7 +143,7 @@ impl Driver for Traced {
         self.sites.watches = watches.to_vec();
 
         // A JVM loads its classes only after its start.
-        let may_get_sites = self.sites.rewrites_classes && self.examines_jvm();
+        let may_get_sites = self.sites.rewrites_classes && self.machine.has_jvm();
         self.why_no_sites().filter(|_| !may_get_sites).map(Event::NoSites)
     }
 
@@ -338,9 +338,7 @@ impl Driver for Traced {
             NodeSignal::Terminate if !self.sim.coordinator.is_stopping() => {
                 self.nodes[at].is_terminating = true;
                 if let Some(program) = self.nodes[at].program {
-                    if !self.sim.launcher.quirks.ignored_daemons {
                         self.machine.await_all_processes(program);
-                    }
                     self.machine.signal(program, self.nodes[at].stop_signal.number());
                 }
             }
@@ -393,9 +391,6 @@ impl Traced {
     }
 
     fn block_acks(&mut self, table: &LinkTable) {
-        if self.sim.launcher.quirks.unblockable_acks {
-            return;
-        }
         let blocked =
             table.iter().filter(|(_, all)| all.iter().any(|it| it.effect == Effect::Block));
         self.machine.block_acks(blocked.filter_map(|(link, _)| self.hosts(link)).collect());

@@ -233,7 +233,6 @@ impl Traced {
         }
 
         let links = RouterConfig {
-            limits_duplicates: !launcher.quirks.unlimited_duplicates,
             nodes: names,
             clients: Vec::new(),
             peers: Delivery::Stream,

@@ -44,7 +44,7 @@ impl LockstepSetup {
     /// A rebuilt program may split its output into other packets, so their numbers are no keys.
     pub(super) fn traced_draws(&self) -> DrawKey {
         match self.draws.into() {
-            DrawKey::Number if !self.launcher.quirks.shared_streams => DrawKey::Instant,
+            DrawKey::Number => DrawKey::Instant,
             key => key,
         }
     }
@@ -58,7 +58,6 @@ impl Stdio {
             return None;
         }
         let config = RouterConfig {
-            limits_duplicates: !plan.quirks.unlimited_duplicates,
             nodes: plan.nodes.clone(),
             clients: (0..plan.senders()).map(client_name).collect(),
             peers: setup.peers,

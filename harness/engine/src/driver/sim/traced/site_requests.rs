@@ -44,8 +44,7 @@ impl SiteRequests {
             named,
             draws_stalls,
             names_stalls: draws && plan.faults.names_stalls,
-            rewrites_classes: !launcher.quirks.opaque_jvms
-                && launcher.jvm_sites.unwrap_or(uses_sites),
+            rewrites_classes: launcher.jvm_sites.unwrap_or(uses_sites),
             watches: Vec::new(),
             sent: None,
         }

@@ -59,9 +59,9 @@ impl Traced {
             return None;
         }
         let why = match self.files_without_sites().next() {
-            _ if self.examines_jvm() && !self.sites.rewrites_classes => "`jvm_sites` is false",
+            _ if self.machine.has_jvm() && !self.sites.rewrites_classes => "`jvm_sites` is false",
             Some(first) => first,
-            None if self.examines_jvm() => {
+            None if self.machine.has_jvm() => {
                 "the JVM loaded no rewritten class, or may not call `System.load`"
             }
             None => "`[sites]` selects none of their code",
@@ -69,15 +69,11 @@ impl Traced {
         Some(format!("the nodes have no code locations: {why}"))
     }
 
-    pub(super) fn examines_jvm(&self) -> bool {
-        !self.sim.launcher.quirks.opaque_jvms && self.machine.has_jvm()
-    }
-
     /// A JVM's own files have no sites, but that says nothing about its classes.
     fn files_without_sites(&self) -> impl Iterator<Item = &String> {
-        let (examines_jvm, of_jvm) = (self.examines_jvm(), NoSites::Interpreter.to_string());
+        let (has_jvm, of_jvm) = (self.machine.has_jvm(), NoSites::Interpreter.to_string());
         let all = self.machine.files_without_sites().iter();
-        all.filter(move |it| !(examines_jvm && it.ends_with(&of_jvm)))
+        all.filter(move |it| !(has_jvm && it.ends_with(&of_jvm)))
     }
 
     /// Writes the code coverage and the episodes, and records the site requests that could not be met.
@@ -97,7 +93,7 @@ impl Traced {
             coverage.add_binary(&name, functions);
         }
         self.files_without_sites().for_each(|it| coverage.add_unsupported(it.clone()));
-        let has_copies = self.sites.rewrites_classes && self.examines_jvm();
+        let has_copies = self.sites.rewrites_classes && self.machine.has_jvm();
         let why = self.why_no_sites();
         let is_gone = |name: &&String| self.machine.coverage().all(|it| it.0.find(name).is_empty());
         let gone = self.sites.named.iter().filter(is_gone).map(|name| {

@@ -27,27 +27,10 @@ impl Drop for Umask {
 }
 
 pub(super) fn show(machine: &mut Machine, launcher: &Launcher) -> std::io::Result<Option<Umask>> {
-    if !launcher.quirks.shared_streams {
-        machine.key_draws();
-    }
-    if !launcher.quirks.even_yields {
-        machine.stagger_clock_yields();
-    }
-    if !launcher.quirks.busy_polls {
-        machine.tell_waits_from_work();
-    }
-    if !launcher.quirks.undelayed_clock_loops {
-        machine.delay_clock_loops();
-    }
-    if !launcher.quirks.host_paths {
-        machine.align_stacks();
-    }
-    if !launcher.quirks.host_mounts {
-        machine.hide_computer();
-    }
+    machine.key_draws();
 
     let Surroundings { host, relocation } = &launcher.surroundings;
-    let Some(host) = host.as_ref().filter(|_| !launcher.quirks.host_settings) else {
+    let Some(host) = host else {
         return Ok(None);
     };
 
