@@ -19,9 +19,6 @@ jobs:
           - steps: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 'nightly' || '' }}
     steps:
       - uses: actions/checkout@v6
-        with:
-          # The step `semver` needs the commit of the last release.
-          fetch-depth: ${{ matrix.steps == 'nightly' && '0' || '1' }}
       - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy
       - run: rustup default stable
       - uses: Swatinem/rust-cache@v2

@@ -44,7 +44,7 @@ pub struct Arguments {
     #[arg(long)]
     check: Option<Signature>,
     /// Forks of the run per probed time [default: 16; 6 for unmodified binaries].
-    #[arg(long = "repeat", alias = "samples", value_name = "TIMES")]
+    #[arg(long = "repeat", value_name = "TIMES")]
     #[arg(value_parser = clap::value_parser!(u32).range(4..))]
     samples: Option<u32>,
     /// Time budget. When it ends, the result is less precise.

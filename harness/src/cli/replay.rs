@@ -38,7 +38,7 @@ pub struct Arguments {
     /// A run directory, such as `results/runs/latest`, or a pack. For a history file, use `reproduce`.
     run: PathBuf,
     /// Number of replays [default: 10 in real time, 1 in lockstep].
-    #[arg(long = "repeat", alias = "times", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long = "repeat", value_parser = clap::value_parser!(u32).range(1..))]
     times: Option<u32>,
     /// Rerun the failure N times with other seeds, and report the failure rate.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..), conflicts_with = "times")]
@@ -61,7 +61,7 @@ pub struct Arguments {
 /// Returns the exit code.
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let OutputFlags { out, verbose, format } = &arguments.output;
-    // `replay HISTORY` is the old form of `reproduce`.
+    // `replay HISTORY` does what `reproduce` does.
     if !search::pack::is_archive(&arguments.run)
         && let Some(history) = reproduce::history_at(&arguments.run)?
     {

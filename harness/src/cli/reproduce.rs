@@ -43,7 +43,7 @@ pub struct Arguments {
     /// A history with an anomaly, in any form that `check` reads.
     history: PathBuf,
     /// Maximum number of runs [default: as many as fit into --budget].
-    #[arg(long, alias = "times", help_heading = "Search")]
+    #[arg(long, help_heading = "Search")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     runs: Option<u32>,
     /// Parallel runs [default: the number of CPUs; 1 in real time].

@@ -50,7 +50,7 @@ pub struct Arguments {
     /// Run the scenarios in DIR as regression tests. A scenario or --seed, if given, runs afterwards
     /// [default DIR: results/corpus].
     #[arg(long, value_name = "DIR", num_args = 0..=1, default_missing_value = DEFAULT_DIR)]
-    #[arg(help_heading = "Seeds", conflicts_with_all = ["corpus", "corpus_dir"])]
+    #[arg(help_heading = "Seeds")]
     regressions: Option<PathBuf>,
     /// Time for the other seeds that regression tests need on a changed build. A test that runs out
     /// of it is undecided [default: 10m for each test].
@@ -61,11 +61,6 @@ pub struct Arguments {
     #[arg(long, value_name = "FILE", requires = "regressions")]
     #[arg(help_heading = "Seeds", hide_short_help = true)]
     known: Option<PathBuf>,
-    /// The old form of --regressions. Its directory is --corpus-dir, or takes the scenario's place.
-    #[arg(long, hide = true)]
-    corpus: bool,
-    #[arg(long, value_name = "DIR", default_value = DEFAULT_DIR, hide = true)]
-    corpus_dir: PathBuf,
 
     /// Show all checks, including passed and skipped ones, and the source of each default.
     #[arg(long, short, help_heading = "Output", hide_short_help = true)]
@@ -89,12 +84,8 @@ pub(super) enum Until {
 
 /// Returns the exit code.
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
-    let (folder, scenario) = match (&arguments.regressions, arguments.scenario.as_deref()) {
-        (Some(folder), scenario) => (folder.as_path(), scenario),
-        (None, Some(folder)) if arguments.corpus && folder.is_dir() => (folder, None),
-        (None, scenario) if arguments.corpus => (arguments.corpus_dir.as_path(), scenario),
-        (None, scenario) => return run_scenario(arguments, scenario),
-    };
+    let scenario = arguments.scenario.as_deref();
+    let Some(folder) = &arguments.regressions else { return run_scenario(arguments, scenario) };
     let request = search::regressions::Request {
         folder,
         system: arguments.flags.system_file(),

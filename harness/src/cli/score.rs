@@ -53,7 +53,7 @@ pub struct Arguments {
     #[arg(long, value_enum, conflicts_with = "no_trace", help_heading = "Score")]
     traces: Option<Traces>,
     /// Attempts for each bug and search.
-    #[arg(long = "repeat", alias = "tries", value_name = "TIMES", help_heading = "Score")]
+    #[arg(long = "repeat", value_name = "TIMES", help_heading = "Score")]
     #[arg(default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
     tries: u32,
     /// CPU time of an attempt, including the nodes.

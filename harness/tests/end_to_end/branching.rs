@@ -80,6 +80,6 @@ fn variations_fail_with_the_bug_and_pass_without_it() {
     for (keys, variants, code) in [(BUG, 0, VALID), (BUG, 16, VIOLATION), ("", 4, VALID)] {
         let mark = format!("mark = \"must-stay-fixed\"\nvariants = {variants}\n");
         scene.file("corpus/s.toml", format!("{STALE_READ}{keys}{mark}{hidden}"));
-        scene.whitewater("run --corpus corpus").expect(code);
+        scene.whitewater("run --regressions corpus").expect(code);
     }
 }

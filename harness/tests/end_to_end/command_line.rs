@@ -160,7 +160,7 @@ fn old_forms_are_hidden_from_help() {
     for flag in ["--system", "--binary", "--trust-embedded", "--variants", "--repeat"] {
         assert!(has_flag("replay", flag), "{flag}");
     }
-    assert!(has_flag("run", "--regressions") && !has_flag("run", "--corpus"));
+    assert!(has_flag("run", "--regressions"));
 }
 
 /// Asserts that the defaults that `run --help` lists after `label` match a run's manifest.
@@ -272,15 +272,10 @@ fn regressions_and_its_old_forms_run_the_same_tests() {
         |flags: &str| scene.whitewater(&format!("run {flags} --format json")).expect(VALID).json();
     let expected = rows("--regressions saved");
     assert_eq!(expected[0]["ok"], true, "{expected}");
-    for flags in
-        ["--regressions --jobs 1", "--corpus", "--corpus saved", "--corpus --corpus-dir saved"]
-    {
-        assert_eq!(rows(flags), expected, "{flags}");
-    }
+    assert_eq!(rows("--regressions --jobs 1"), expected);
     let both = scene.whitewater("run --regressions saved --mode lockstep --seed 1 --out out");
     let both = both.expect(VALID);
     assert!(both.stdout.contains("1 scenario: all ok\ncpu "), "{both}");
     scene.only_run("out");
     scene.whitewater("run --regressions nowhere").expect(USAGE);
-    scene.whitewater("run --regressions saved --corpus").expect(USAGE);
 }

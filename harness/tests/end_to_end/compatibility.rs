@@ -1,4 +1,4 @@
-//! Files, flags and names of earlier releases keep their meaning.
+//! The data that earlier versions stored still opens whole.
 //!
 //! Never regenerate the fixtures: add new ones for a new format. `format-1.tar.gz` has runs and a
 //! sharded soak of the first releases. `released/` has later ones, without their machine paths and
@@ -34,21 +34,6 @@ fn released(name: &str) -> Scene {
 
 fn read(path: &Path) -> String {
     std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
-}
-
-/// The lines of a fixture that have the form `KEY: WORD...`.
-fn word_lists(file: &str) -> Vec<(String, Vec<String>)> {
-    let row = |line: &str| {
-        let (key, words) = line.split_once(':').unwrap();
-        (key.to_owned(), words.split_whitespace().map(str::to_owned).collect())
-    };
-    read(&Path::new(RELEASED).join(file)).lines().map(row).collect()
-}
-
-/// The names that `whitewater list` prints.
-fn listed(scene: &Scene, args: &str) -> Vec<String> {
-    let rows = scene.whitewater(&format!("list {args} --format json")).expect(VALID).json();
-    rows.as_array().unwrap().iter().map(|row| row["name"].as_str().unwrap().to_owned()).collect()
 }
 
 /// Asserts that each saved check keeps its verdict, and that the report renders.
@@ -186,29 +171,13 @@ fn a_score_directory_keeps_its_seed_and_its_trials() {
     let scene = released("saved-score");
     let log = scene.path("score/trials.1-of-1.jsonl");
     let saved = read(&log);
-    let score = "score score/bugs.toml --search random --tries 1 --cpu 5m --jobs 1 --out score";
+    let score = "score score/bugs.toml --search random --repeat 1 --cpu 5m --jobs 1 --out score";
     let done = scene.whitewater(&format!("{score} --format json")).expect(VALID);
     // The saved trials are parsed and then ignored, because they belong to another bug and build.
     assert!(done.words().contains("ignoring 2 trials"), "{done}");
     assert_eq!(done.json()["seed"].to_string(), read(&scene.path("score/seed")).trim());
     assert_eq!(done.json()["searches"][0]["found"], 1, "{done}");
     assert!(read(&log).starts_with(&saved));
-}
-
-#[test]
-#[ignore = "second tier"]
-fn runs_replay_to_their_digests_in_both_formats() {
-    let first = "soak/1/20261225T001141.265Z-c2b67cfd/samples/valid/20261225T001141.348Z-1c2cdac0";
-    for (scene, run, format) in
-        [(unpacked("digest-1"), first, Json::Null), (released("digest-2"), "digest-2", json!(2))]
-    {
-        let manifest = read_json(&scene.path(run).join("run.json"));
-        assert_eq!(manifest["digest_format"], format);
-        let replay = scene.whitewater(&format!("replay {run} --out again --format json"));
-        assert_eq!(replay.expect(VALID).json()["same"], true, "{run}");
-        let again = read_json(&scene.only_run("again").join("run.json"));
-        assert_eq!(again["digest"], manifest["digest"], "{run}");
-    }
 }
 
 #[test]
@@ -223,49 +192,4 @@ fn saved_scenarios_still_run() {
     run("scenarios/branched.toml --seed 2", VALID);
     let scenario = &read_json(&scene.path("out/latest/run.json"))["scenario"];
     assert_eq!(scenario["options"]["@branch"][0]["seed"], 7, "{scenario}");
-}
-
-#[test]
-#[ignore = "second tier"]
-fn saved_system_files_load() {
-    let scene = released("saved-systems");
-    for (system, options) in [
-        ("kv", &["snapshot_count"][..]),
-        ("shelf", &["flaw"]),
-        ("depot", &["flaw", "sync"]),
-        ("tickets", &["flaw"]),
-    ] {
-        assert_eq!(listed(&scene, &format!("options --system systems/{system}.toml")), options);
-    }
-}
-
-#[test]
-#[ignore = "second tier"]
-fn released_names_are_still_listed() {
-    let scene = Scene::new("released-names");
-    for (list, mut names) in word_lists("names") {
-        let now = listed(&scene, &list);
-        names.retain(|name| !now.contains(name));
-        assert!(names.is_empty(), "`list {list}` lacks {names:?}");
-    }
-}
-
-#[test]
-#[ignore = "second tier"]
-fn released_flags_are_still_accepted() {
-    let scene = Scene::new("released-flags");
-    for (command, mut flags) in word_lists("flags") {
-        let help = scene.whitewater(&format!("{command} --help")).expect(VALID).stdout;
-        let is_shown =
-            |flag: &str| help.lines().any(|line| line.split_whitespace().next() == Some(flag));
-        // The help omits these flags and values, so test them by parsing: the parser rejects an
-        // unknown flag or value before it prints the help.
-        let is_accepted = |flag: &str| {
-            let done = scene.whitewater(&format!("{command} {flag} --help"));
-            let lacks_value = !flag.contains('=') && done.words().contains("a value is required");
-            done.code == Some(VALID.into()) || lacks_value
-        };
-        flags.retain(|flag| !is_shown(flag) && !is_accepted(flag));
-        assert!(flags.is_empty(), "`whitewater {command}` rejects {flags:?}");
-    }
 }

@@ -98,7 +98,7 @@ fn a_failing_run_is_explained_and_freezes_before_its_finding() {
     let scene = Scene::new("debug-finding");
     scene.whitewater("run --mode lockstep --nodes 3 --bug ack-before-write --time-limit 3s --seed 1..200 --until violation").expect(VIOLATION);
     let explained =
-        scene.whitewater("explain results/runs/latest --samples 4 --jobs 1 --format json");
+        scene.whitewater("explain results/runs/latest --repeat 4 --jobs 1 --format json");
     assert!(explained.json().is_object(), "{explained:?}");
     let outcome = scene.whitewater(&format!("{DEBUG} --format json")).expect(VALID);
     assert!(outcome.stderr.contains("first finding"), "{outcome:?}");

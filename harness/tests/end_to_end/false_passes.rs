@@ -113,7 +113,7 @@ fn a_fix_whose_trigger_never_fires_is_undecided() {
                 mark = 'must-stay-fixed'\n[[fault]]\nkind = 'kill-one'\n";
     for (message, code) in [("append_entries", VALID), ("apend_entries", UNKNOWN)] {
         scene.file("fixed/s.toml", format!("{head}when = {{ message = '{message}' }}\n"));
-        for command in ["run --corpus fixed", "run fixed/s.toml"] {
+        for command in ["run --regressions fixed", "run fixed/s.toml"] {
             let done = scene.whitewater(command).expect(code);
             assert_eq!(done.words().contains("was not injected"), code == UNKNOWN, "{done}");
         }
@@ -185,8 +185,8 @@ fn a_shrunk_scenario_expects_its_own_panic() {
         format!("run {SHORT} --system system.toml --faults none --env WHY=gap --seed 1 --out out");
     assert!(scene.whitewater(&run).expect(VIOLATION).words().contains("signature crash: gap at #"));
     scene.whitewater("shrink out/latest --budget 20s --out saved/s.toml").expect(VALID);
-    scene.whitewater("run --corpus saved").expect(VALID);
-    let other = scene.whitewater("run --corpus saved --env WHY=nil").expect(VIOLATION);
+    scene.whitewater("run --regressions saved").expect(VALID);
+    let other = scene.whitewater("run --regressions saved --env WHY=nil").expect(VIOLATION);
     assert!(other.words().contains("it violates crash: nil at #"), "{other}");
 }
 

@@ -93,7 +93,7 @@ fn a_diverging_replay_is_reported() {
 fn the_regression_tests_fail_only_with_their_bugs() {
     let scene = Scene::new("regression-tests");
     let saved = Path::new(env!("CARGO_MANIFEST_DIR")).join("../results/corpus");
-    let args = format!("run --corpus --corpus-dir {} --format json", saved.display());
+    let args = format!("run --regressions {} --format json", saved.display());
     let rows = scene.whitewater(&args).expect(VALID).json();
     let rows = rows.as_array().unwrap();
     assert!(rows.len() >= 6, "{rows:?}");

@@ -38,7 +38,7 @@ fn a_jepsen_history_becomes_a_run_that_replays_and_exports_its_faults() {
     scene.whitewater("reproduce nowhere").expect(USAGE);
 
     scene.whitewater("export out/latest --format edn --out history.edn").expect(VALID);
-    let correct = scene.whitewater("replay history.edn --times 2 --out none --format json");
+    let correct = scene.whitewater("replay history.edn --repeat 2 --out none --format json");
     let correct = correct.expect(UNKNOWN).json();
     let faults = std::fs::read_to_string(run.join("faults.jsonl")).unwrap();
     assert_eq!(correct["faults"], faults.matches(r#""op":"inject""#).count(), "{correct}");
@@ -118,7 +118,7 @@ fn the_old_form_does_the_same_search() {
     let scene = Scene::new("reproduce-old-form");
     scene.file("history.txt", stale_read());
     let [new, old] = ["reproduce", "replay"].map(|command| {
-        let flags = "--nodes 4 --model cas-register --seed 3 --budget 10m --times 1 --format json";
+        let flags = "--nodes 4 --model cas-register --seed 3 --budget 10m --runs 1 --format json";
         let done = scene.whitewater(&format!("{command} history.txt {flags}"));
         let mut result = done.expect(UNKNOWN).json();
         result["seconds"].take();

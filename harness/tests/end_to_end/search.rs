@@ -154,7 +154,7 @@ fn score_compares_searches_resumes_and_merges_shards() {
     }
     scene.whitewater("check out/found/seen").expect(VIOLATION);
     // A trial that violates a different check counts as a miss, and is charged the whole CPU limit.
-    let missed = score("--bug other --tries 1 --cpu 1s --search random --out other");
+    let missed = score("--bug other --repeat 1 --cpu 1s --search random --out other");
     assert_eq!(
         (&missed["bugs"][0]["found"], &missed["bugs"][0]["cpu_s"]),
         (&json!(0), &json!(1.0))
@@ -168,7 +168,7 @@ fn score_compares_searches_resumes_and_merges_shards() {
     let typo = scene.file("typo.toml", "[[bug]]\nname = \"a\"\nchecks = [\"election-safty\"]\n");
     assert!(scene.whitewater(&format!("score {typo}")).expect(USAGE).words().contains("-safty`"));
     let args =
-        format!("score {SHORT} --bug vote-after-term --tries 1 --search random --format json");
+        format!("score {SHORT} --bug vote-after-term --repeat 1 --search random --format json");
     assert_eq!(scene.whitewater(&args).expect(VALID).json()["searches"][0]["found"], 1);
 }
 
@@ -180,7 +180,7 @@ fn bugs_of_one_scenario_share_their_trials() {
     let text = format!("[scenario]\nbug = [\"vote-after-term\"]\n{}{}", entry("a"), entry("b"));
     let list = scene.file("bugs.toml", text);
     let score =
-        format!("score {list} {SHORT} --search random --tries 1 --cpu 5m --seed 1 --out out");
+        format!("score {list} {SHORT} --search random --repeat 1 --cpu 5m --seed 1 --out out");
     scene.whitewater(&score).expect(VALID);
     let trials = lines(&scene.path("out/trials.1-of-1.jsonl"));
     // Scoring only one of the bugs reuses the shared trial.

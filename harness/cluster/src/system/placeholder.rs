@@ -27,10 +27,6 @@ const NODE_PLACEHOLDERS: [&str; 11] = [
     "number",
 ];
 
-/// The path of the standalone reference node in older system files. If no such file exists, the
-/// harness's built-in reference node runs instead.
-const LEGACY_REFERENCE_NODE: &str = "{bin_dir}/whitewater-raft";
-
 /// The placeholders that a pack replaces. That of an untraced run has only the first.
 const PACKED: [&str; 5] = ["system_dir", "whitewater", "bin_dir", "source_dir", "target_dir"];
 
@@ -196,13 +192,7 @@ impl Places {
     /// # Errors
     /// An unknown placeholder.
     pub fn fill_all(&self, command: &[String]) -> Result<Vec<String>, SystemError> {
-        let mut argv: Vec<String> =
-            command.iter().map(|part| fill(part, self)).collect::<Result<_, _>>()?;
-        let is_legacy = command.first().is_some_and(|program| program == LEGACY_REFERENCE_NODE);
-        if is_legacy && !Path::new(&argv[0]).exists() {
-            argv.splice(..1, [fill("{whitewater}", self)?, "reference-node".to_owned()]);
-        }
-        Ok(argv)
+        command.iter().map(|part| fill(part, self)).collect()
     }
 }
 
@@ -399,20 +389,6 @@ mod tests {
         assert!(system.client_env(&places, BTreeMap::new()).unwrap().values().eq([literal, "3"]));
         places.set("id", "n1");
         assert!(places.fill_env(&system.env).values().eq(["n1/3", literal, "0"]));
-    }
-
-    #[test]
-    fn a_legacy_reference_node_binary_is_preferred_if_it_exists() {
-        let dir = tempfile::tempdir().unwrap();
-        let exe = dir.path().join("whitewater");
-        let places = Places::of_binary(&exe, Path::new("/gone/harness"));
-        let command = [LEGACY_REFERENCE_NODE.to_owned(), "describe".to_owned()];
-        let exe = exe.display().to_string();
-        assert_eq!(places.fill_all(&command).unwrap(), [&exe, "reference-node", "describe"]);
-        let legacy = dir.path().join("whitewater-raft");
-        std::fs::write(&legacy, "").unwrap();
-        let legacy = legacy.display().to_string();
-        assert_eq!(places.fill_all(&command).unwrap(), [&legacy, "describe"]);
     }
 
     #[test]

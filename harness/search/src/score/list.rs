@@ -40,7 +40,7 @@ pub struct List {
 #[serde(deny_unknown_fields)]
 struct Entry {
     name: String,
-    #[serde(default, alias = "checks")]
+    #[serde(default)]
     shown_by: Vec<Signature>,
     ignore: Option<Vec<Signature>>,
     #[serde(default)]
@@ -207,15 +207,6 @@ mod tests {
         let list = List::read(Some(&path), &PartialSettings::default()).unwrap();
         let bugs = list.bugs(PartialSettings::default(), &NoSystems).unwrap();
         bugs.into_iter().map(|it| it.name).collect()
-    }
-
-    #[test]
-    fn checks_is_an_alias_of_shown_by() {
-        for key in ["shown_by", "checks"] {
-            let entry: Entry =
-                toml::from_str(&format!("name = 'a'\n{key} = ['liveness']")).unwrap();
-            assert_eq!(entry.shown_by, [Signature::from("liveness")]);
-        }
     }
 
     #[test]
