@@ -129,7 +129,6 @@
 
 pub mod budget;
 mod check;
-mod compat;
 mod counterexample;
 mod direct;
 mod encode;
@@ -156,8 +155,6 @@ mod witness;
 pub mod workload_checkers;
 
 pub use check::{JudgedBy, check, check_with, check_witnessed, linearize};
-#[expect(deprecated, reason = "a released path")]
-pub use compat::questions;
 pub use unordered::UnorderedQueue;
 
 /// Runs the README's example as a doctest.

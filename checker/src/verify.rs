@@ -4,7 +4,6 @@
 //! [`verify_linearization`] replays an order. [`verify_violation`] checks that a counterexample
 //! omits nothing relevant from the history, and then searches all its orders, up to a fixed limit.
 
-mod compat;
 mod counter;
 mod replay;
 
@@ -15,8 +14,6 @@ use crate::model::{ModelKind, ModelSpec};
 use crate::value::Value;
 use crate::verdict::{Linearization, Violation};
 use replay::Replay;
-
-pub use compat::{Mistrust, Opinion};
 
 /// The result of verifying a counterexample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,8 +8,6 @@ use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-#[expect(deprecated, reason = "a released path")]
-pub use crate::manifest::compat::ANTITHESIS;
 use crate::{RunDir, compressed};
 
 /// The name that stands for the client program in records that expect a node id.

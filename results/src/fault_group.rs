@@ -1,11 +1,6 @@
 //! Fault groups. A fault's name consists of its group and its shape: `partition-bridge` belongs to
 //! `partition`.
 
-mod compat;
-
-#[expect(deprecated, reason = "the released path")]
-pub use compat::FaultGroup;
-
 /// A group of faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[non_exhaustive]
@@ -159,12 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    #[expect(deprecated, reason = "compares the predecessor")]
     fn the_prefix_of_a_fault_name_is_its_group() {
-        for old in FaultGroup::ALL {
-            assert_eq!(format!("{:?}", Group::of_fault(old.name()).unwrap()), format!("{old:?}"));
-            assert_eq!(FaultGroup::of_fault(old.name()), Some(old));
-        }
         for &group in Group::ALL {
             assert_eq!(Group::of_fault(group.name()), Some(group));
             assert_eq!(Group::of_fault(&format!("{}-all", group.name())), Some(group));

@@ -7,7 +7,6 @@
 //! versions survive. They are read and written as [`FaultParams`], [`Cause`] and [`FaultEvidence`].
 
 mod cause;
-mod compat;
 mod counters;
 mod evidence;
 mod params;
@@ -167,9 +166,19 @@ impl FaultEvent {
     pub fn shows_effect(&self) -> bool {
         self.op == FaultOp::Evidence
             && match self.observed() {
-                FaultEvidence::Unknown { .. } => compat::shows_effect(self),
+                FaultEvidence::Unknown { .. } => self.claims_effect(),
                 known => known.proves(self.group()),
             }
+    }
+
+    /// The rule for evidence of an unknown form, which other programs write.
+    fn claims_effect(&self) -> bool {
+        let is_preparation = match self.group() {
+            Some(Group::Damage | Group::Restart) => self.evidence.get("node").is_some(),
+            Some(Group::Upgrade) => self.evidence.get("switched").is_none(),
+            _ => false,
+        };
+        !is_preparation && !self.evidence.is_null() && self.evidence["effective"] != false
     }
 }
 

@@ -68,14 +68,10 @@ pub use date::Date;
 pub use error::Error;
 pub use fault_log::{FaultEvent, FaultOp};
 pub use lines::{LINE_BYTES_MAX, ShouldStop};
-#[expect(deprecated, reason = "a released path")]
-pub use manifest::Manifest;
 pub use manifest::RunManifest;
 pub use run_dir::{DEFAULT_OUT, RunDir, write_atomically};
 pub use run_id::RunId;
 pub use scenario::{PartialSettings, Settings};
-#[expect(deprecated, reason = "the released paths")]
-pub use scenario::{Resolved, Scenario};
 pub use shown::{is_control, shown};
 pub use units::{BudgetLimits, Span};
 pub use verdict::{

@@ -3,7 +3,6 @@
 //! It is written when the run begins and updated until it ends. A run that was cut short keeps the
 //! outcome `running`, and can still be checked.
 
-pub(crate) mod compat;
 mod service_names;
 
 use std::collections::BTreeMap;
@@ -13,14 +12,6 @@ use std::path::Path;
 use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
-
-#[expect(deprecated, reason = "the released paths")]
-pub use compat::{
-    ALARMS, AsRunManifest, BACKEND, BLOCK_INTERVAL, BYZANTINE, BYZANTINE_LEADER, CAVEATS,
-    CHECKPOINTS, CONFIRMATIONS, Field, HINTS_ONLY, Manifest, OBSERVED, REPLICAS, SYSTEM_VERSION,
-    Summary, TOLERATED_FAILURES, TRACE_EVENTS, TRACED_CPU_MS, TWINS, UNSUPPORTED_TRIGGERS,
-    UNTESTED,
-};
 
 use crate::fault_log::FAULTS_FORMAT;
 use crate::history::HISTORY_FORMAT;
@@ -103,31 +94,37 @@ pub struct Machine {
     pub memory_bytes: u64,
 }
 
-/// The fault model that the system file declares. Only declared properties are checked.
+/// The fault model of a system file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Model"))]
 #[serde(deny_unknown_fields)]
 pub struct SystemModel {
     /// The protocol family, such as `raft`, or `none`.
     pub family: String,
-    /// State survives a kill.
+    /// Whether state survives `kill -9`. Otherwise the default faults kill no node.
     pub durable: bool,
-    /// A client request that is delivered twice is applied once.
+    /// Whether a duplicate request applies once. Clients then retry with the same `msg_id`.
     pub retry_safe: bool,
-    /// Nodes may forward client requests, so a duplicated peer message can duplicate a request.
+    /// Whether nodes may forward requests. Unless `retry_safe`, peer messages are then never
+    /// duplicated or replayed.
     #[serde(default = "yes")]
     pub forwards: bool,
     /// The delivery guarantee that the system needs from its peer links.
     pub peer_delivery: PeerDelivery,
-    /// The largest clock error that leases tolerate, as text such as `100ms`; null if the system
-    /// has no leases.
-    #[serde(default)]
+    /// The maximum skew between two clocks, such as `100ms`. Default: unbounded.
     pub clock_bound: Option<Span>,
-    /// A node detects a flipped bit in its files at startup, and repairs it or refuses to start.
+    /// Whether a node repairs a flipped bit at startup, or refuses to start.
     #[serde(default)]
     pub notices_damage: bool,
-    /// How many nodes may fail, as a formula of n.
+    /// How many nodes may be faulty, as an integer formula of `n`.
     #[serde(default = "minority")]
     pub tolerates: String,
+    /// The system needs an operator once it has lost its majority.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub needs_majority: bool,
+    /// The operations that may wait for ever by design, each by its `f` in the history.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub blocking: Vec<String>,
 }
 
 fn yes() -> bool {
@@ -559,6 +556,8 @@ pub(crate) mod tests {
             clock_bound: None,
             notices_damage: true,
             tolerates: minority(),
+            needs_majority: false,
+            blocking: Vec::new(),
         };
         let id = "20261122T142501.123Z-9f3a2c41";
         RunManifest {

@@ -6,8 +6,8 @@ use protocol::NodeId;
 use protocol::state::Quorums;
 use serde::{Deserialize, Serialize};
 
+use crate::RunManifest;
 use crate::json_file::{self, HasFormat};
-use crate::manifest::AsRunManifest;
 use crate::{Error, RunDir, write_atomically};
 
 /// The version of the file's format.
@@ -87,8 +87,7 @@ impl Observed {
     ///
     /// # Errors
     /// The file of an observed run is missing, malformed or of a newer format.
-    pub fn read(run: &RunDir, manifest: &impl AsRunManifest) -> Result<Option<Observed>, Error> {
-        let manifest = &*manifest.as_run_manifest();
+    pub fn read(run: &RunDir, manifest: &RunManifest) -> Result<Option<Observed>, Error> {
         let read = || json_file::read(&run.observers(), "observers", FORMAT);
         // The manifest of Maelstrom nodes learns of their state lines only at the end of the run.
         (manifest.observed || run.observers().exists()).then(read).transpose()

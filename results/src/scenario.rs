@@ -8,10 +8,10 @@
 mod branch;
 mod byzantine;
 mod choices;
-pub(crate) mod compat;
 mod episode;
 mod maelstrom;
 mod overrides;
+mod stored;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -25,8 +25,6 @@ use serde_json::Value as Json;
 pub use branch::{Branch, SiteName};
 pub use byzantine::ByzantineNodes;
 pub use choices::{Draws, Mark, Mode, TimingKeys};
-#[expect(deprecated, reason = "the released paths")]
-pub use compat::{Resolved, Scenario};
 pub use episode::{Aftermath, Episode};
 pub use maelstrom::{LatencyDist, Topology};
 pub use overrides::Overrides;
@@ -51,6 +49,7 @@ pub const TABLES: &[&str] = &["options", "fault", "op", "expect"];
 macro_rules! scenario_keys {
     (
         with_default { $($(#[$doc:meta])* $key:ident: $ty:ty = $default:expr,)* }
+        nullable { $($(#[$nullable_doc:meta])* $nullable:ident: $inner:ty,)* }
         optional { $(
             $(#[doc = $text:literal])*
             $(#[serde($attribute:meta)] #[schemars($schema:meta)])?
@@ -66,6 +65,7 @@ macro_rules! scenario_keys {
             $($(#[$doc])* pub $key: Option<$ty>,)*
             /// Raft's timeouts.
             pub timing: TimingKeys,
+            $($(#[$nullable_doc])* pub $nullable: Option<$inner>,)*
             $(
                 $(#[doc = $text])*
                 $(#[serde($attribute)] #[cfg_attr(feature = "schema", schemars($schema))])?
@@ -78,25 +78,37 @@ macro_rules! scenario_keys {
         }
 
         /// The settings of a run, with every default filled in.
-        ///
-        /// The module `compat` defines the stored form. A key that an old file lacks gets its
-        /// default.
         #[derive(Clone, Debug, PartialEq)]
         #[non_exhaustive]
         pub struct Settings {
             $($(#[$doc])* pub $key: $ty,)*
+            $($(#[$nullable_doc])* pub $nullable: Option<$inner>,)*
             /// Raft's timeouts.
             pub timing: Timing,
-            $($(#[doc = $text])* pub $optional: $value,)*
             /// Node options. An absent one is drawn from the seed or keeps the node's default; a
             /// run's manifest has the drawn values.
             pub options: BTreeMap<String, Json>,
+            $($(#[doc = $text])* pub $optional: $value,)*
             /// Additional environment variables of the nodes.
             pub env: BTreeMap<String, String>,
         }
 
+        /// The fields as they are stored. A key that a file lacks gets its default.
+        #[derive(serde::Serialize, Deserialize)]
+        #[serde(remote = "Settings", default = "Settings::default")]
+        struct Fields {
+            $($key: $ty,)*
+            $($nullable: Option<$inner>,)*
+            timing: Timing,
+            #[serde(skip_serializing_if = "is_unset")]
+            options: BTreeMap<String, Json>,
+            $(#[serde(skip_serializing_if = "is_unset")] $optional: $value,)*
+            #[serde(skip)]
+            env: BTreeMap<String, String>,
+        }
+
         /// The keys that every stored scenario has. Each has a flag.
-        pub const KEYS: &[&str] = &[$(stringify!($key),)* "seed", "rate", "wall_limit", "timing"];
+        pub const KEYS: &[&str] = &[$(stringify!($key),)* $(stringify!($nullable),)* "timing"];
 
         impl PartialSettings {
             /// These settings, with each key that `over` sets replaced. Tables merge by key.
@@ -106,6 +118,7 @@ macro_rules! scenario_keys {
                 self.env.extend(over.env);
                 PartialSettings {
                     $($key: over.$key.or(self.$key),)*
+                    $($nullable: over.$nullable.or(self.$nullable),)*
                     $($optional: if is_set(&over.$optional) { over.$optional } else { self.$optional },)*
                     timing: self.timing.overlaid_by(over.timing),
                     options: self.options,
@@ -117,6 +130,7 @@ macro_rules! scenario_keys {
             pub fn keys(&self) -> Vec<&'static str> {
                 let all = [
                     $((stringify!($key), self.$key.is_some()),)*
+                    $((stringify!($nullable), self.$nullable.is_some()),)*
                     $((stringify!($optional), is_set(&self.$optional)),)*
                     ("timing", is_set(&self.timing)),
                     ("options", is_set(&self.options)),
@@ -128,6 +142,7 @@ macro_rules! scenario_keys {
             fn fill_in(self) -> Settings {
                 Settings {
                     $($key: self.$key.unwrap_or_else(|| $default),)*
+                    $($nullable: self.$nullable,)*
                     $($optional: self.$optional,)*
                     timing: self.timing.resolve(),
                     options: self.options,
@@ -192,15 +207,17 @@ scenario_keys! {
         /// With fewer successful operations, the run is vacuous. Default: 100; in lockstep 20.
         min_ok: u64 = MIN_OK_DEFAULT,
     }
-    optional {
+    nullable {
         /// The seed of all random choices; the harness draws one if it is absent.
-        seed: Option<u64>,
+        seed: u64,
         /// Total operations per second. Without it, or with infinity, clients run in a closed loop.
         /// Default in lockstep: 100.
-        rate: Option<f64>,
+        rate: f64,
         /// The wall-clock limit of the whole run. The [default](Settings::wall_limit) is derived
         /// from the other limits.
-        wall_limit: Option<Span>,
+        wall_limit: Span,
+    }
+    optional {
         /// Scripted faults, in addition to the random ones.
         fault: Vec<ScriptedFault>,
         /// Scripted operations. If there are any, clients issue no others.
@@ -260,6 +277,10 @@ scenario_keys! {
 /// Whether an optional key has a value.
 fn is_set<T: Default + PartialEq>(value: &T) -> bool {
     *value != T::default()
+}
+
+fn is_unset<T: Default + PartialEq>(value: &T) -> bool {
+    !is_set(value)
 }
 
 /// Reads a string as itself, and any other value as its JSON text.

@@ -4,8 +4,6 @@ use std::path::Path;
 
 use serde_json::{Map, Value as Json, json};
 
-#[expect(deprecated, reason = "released paths")]
-pub use crate::scenario::compat::{to_toml, to_toml_for};
 use crate::scenario::{KEYS, PartialSettings, Settings, parse_toml};
 use crate::{Error, is_control};
 

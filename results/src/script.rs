@@ -4,17 +4,12 @@
 //! Each is self-contained: removing one does not change the others, so failing runs shrink well.
 //! [`scripted_faults`] converts a run's `faults.jsonl` to scripts for replay.
 
-mod compat;
-
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
-
-#[expect(deprecated, reason = "a released path")]
-pub use compat::{Expect, FaultScript, OpScript, Trigger, fault_scripts};
 
 use crate::fault_log::{Cause, FaultEvent, FaultOp};
 pub use crate::trigger::{EventTrigger, Point};

@@ -86,19 +86,12 @@ fn read<T: DeserializeOwned>(path: &Path) -> Result<Vec<T>, Error> {
     Ok(read_json_log(path, what)?.records)
 }
 
-/// Reads the samples of a run for the checker. The result is empty if none were recorded.
+/// Reads the samples of a run for the checker. A node's indexes may regress across a `process-kill`
+/// in `faults`.
 ///
 /// # Errors
 /// [`Error::Io`]; [`Error::Line`] for a malformed line, except a torn last one.
-pub fn read_samples(path: &Path) -> Result<Samples, Error> {
-    read_samples_under(path, &[])
-}
-
-/// Like [`read_samples`], but a node's indexes may regress across a `process-kill` in `faults`.
-///
-/// # Errors
-/// As for [`read_samples`].
-pub fn read_samples_under(path: &Path, faults: &[FaultEvent]) -> Result<Samples, Error> {
+pub fn read_samples(path: &Path, faults: &[FaultEvent]) -> Result<Samples, Error> {
     // The process restarts only once the fault has healed and the exit has been observed. These can
     // happen in either order, so every event of the fault resets the index comparison.
     let mut kills =
@@ -146,7 +139,7 @@ mod tests {
         let findings = |(time, node): (u64, &str)| {
             let heal = FaultEvent::new(0, time, FaultOp::Heal, "process-kill");
             let faults = [FaultEvent { targets: vec![node.into()], ..heal }];
-            read_samples_under(&path, &faults)
+            read_samples(&path, &faults)
                 .unwrap()
                 .violations(checker::invariants::Invariant::Monotonicity)
                 .len()
@@ -172,11 +165,11 @@ mod tests {
         );
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("status.jsonl");
-        assert_eq!(read_samples(&path).unwrap().count(), 0);
+        assert_eq!(read_samples(&path, &[]).unwrap().count(), 0);
         let mut writer = StatusLogWriter::create(&path).unwrap();
         writer.write(&record).unwrap();
         writer.write(&StatusRecord { commit: 2, ..record }).unwrap();
         writer.flush().unwrap();
-        assert_eq!(read_samples(&path).unwrap().count(), 2);
+        assert_eq!(read_samples(&path, &[]).unwrap().count(), 2);
     }
 }

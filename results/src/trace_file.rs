@@ -15,7 +15,6 @@
 //! live part of the log. Findings do not depend on this order: a skewed clock costs only memory.
 
 mod assessment;
-mod compat;
 mod family;
 mod node_trace;
 mod reach;
@@ -29,7 +28,6 @@ use protocol::NodeId;
 use protocol::trace::{Fact, TraceEvent, TraceKind};
 
 use crate::lines::{self, Lines};
-use crate::manifest::AsRunManifest;
 use crate::manifest::{Incarnation, RunManifest};
 use crate::observers::Observed;
 use crate::run_dir::traced_incarnations;
@@ -38,8 +36,6 @@ use crate::{Error, RunDir, compressed};
 use node_trace::NodeTrace;
 
 pub use assessment::{Assessment, GroupFinding, assess};
-#[expect(deprecated, reason = "the released paths")]
-pub use compat::{Judged, judge, judge_until, stories};
 pub use family::{confirmation_of, family_of, read_family};
 pub use shown::shown_group;
 
@@ -57,11 +53,10 @@ const STOP_POLL_ITEMS: u64 = 1_024;
 /// [`Error::Io`] if an existing file cannot be read.
 pub fn stories_until(
     run: &RunDir,
-    manifest: &impl AsRunManifest,
+    manifest: &RunManifest,
     findings: &[Finding],
     should_stop: &dyn Fn() -> bool,
 ) -> Result<Vec<Vec<Witness>>, Error> {
-    let manifest = &*manifest.as_run_manifest();
     let mut stories: Vec<Option<Story>> =
         findings.iter().map(|finding| Story::of(&finding.outcome)).collect();
     if stories.iter().any(Option::is_some) {
@@ -425,18 +420,20 @@ mod tests {
     }
 
     #[test]
-    #[expect(deprecated, reason = "also covers the wrapper of `assess`")]
     fn a_run_without_traces_is_skipped() {
         let temp = tempfile::tempdir().unwrap();
         let run = RunDir::create(temp.path(), 0, || 1).unwrap();
         let mut manifest = crate::manifest::tests::sample();
+        let findings = |manifest: &RunManifest| {
+            assess(&run, manifest, &|| false).unwrap().findings.into_iter().map(|it| it.finding)
+        };
         // If the system has a `describe` command and declared traces, a missing one is a gap.
         for (traces, protocol, skipped) in
             [(false, Some(1), true), (true, Some(1), false), (true, None, true)]
         {
             manifest.traces = traces;
             manifest.versions.protocol = protocol;
-            for finding in judge(&run, &manifest).unwrap().findings {
+            for finding in findings(&manifest) {
                 let is_skipped = matches!(finding.outcome, Outcome::Skipped { .. });
                 assert_eq!(is_skipped, skipped);
                 assert_ne!(finding.outcome, Outcome::Valid);
@@ -446,7 +443,7 @@ mod tests {
         let node = &manifest.nodes[0];
         fs::create_dir_all(run.node_dir(node)).unwrap();
         fs::write(run.node_trace(node, 0), "").unwrap();
-        for finding in judge(&run, &manifest).unwrap().findings {
+        for finding in findings(&manifest) {
             assert!(!matches!(finding.outcome, Outcome::Skipped { .. }), "{finding:?}");
         }
     }

@@ -41,7 +41,6 @@ mod bank;
 mod broadcast;
 pub mod catalogue;
 mod client_streams;
-mod compat;
 mod converging;
 mod counter;
 mod echo;
@@ -69,10 +68,6 @@ mod write_verify;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-#[expect(deprecated, reason = "released paths")]
-pub use compat::{
-    ALL, Meaning, ReadWrite, Register, Workload, behaviour, by_name, by_name_with_keys,
-};
 pub use reply::of_error as error_meaning;
 
 /// One operation of a client, as the history records it.

@@ -5,13 +5,32 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::NodeId;
 
 use super::place::{Names, Place};
-pub use crate::compat::gap_tags::TracingFault;
 
 /// Maximum number of gaps that are described; the rest are counted.
 const GAPS_NAMED_MAX: usize = 10;
 
 /// Maximum number of distrusted events in memory.
 const DISTRUSTED_MAX: usize = 1 << 12;
+
+/// A gap that indicates a bug in a system's instrumentation. The text of the gap says so.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TracingFault {
+    /// An event's fields could not be parsed.
+    Unreadable,
+    /// An event contradicts others.
+    Contradiction,
+}
+
+impl TracingFault {
+    pub(crate) const PREFIX: &str = "tracing fault: ";
+    pub(crate) const UNREADABLE: &str = "cannot be read: ";
+
+    /// Classifies a gap of [`crate::invariants::Outcome::Unknown`]; `None` if it is not a tracing fault.
+    pub fn of(gap: &str) -> Option<TracingFault> {
+        let is_unreadable = gap.split_once(Self::PREFIX)?.1.contains(Self::UNREADABLE);
+        Some(if is_unreadable { Self::Unreadable } else { Self::Contradiction })
+    }
+}
 
 /// A bounded set of gaps that does not depend on the order of insertion.
 #[derive(Clone, Debug, Default)]

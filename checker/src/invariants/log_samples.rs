@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::NodeId;
 use protocol::message::RaftStatus;
 
-use super::finding::{Finding, Invariant, Witness};
+use super::finding::Witness;
 use super::violation::Violation;
 use completeness::Completeness;
 use convergence::Convergence;
@@ -51,9 +51,6 @@ pub struct SampledResult {
     pub compared: u64,
     /// The first violation.
     pub first: Option<Violation>,
-    /// The first violation, without its rule.
-    #[deprecated(note = "use `first`")]
-    pub violation: Option<Finding>,
 }
 
 #[derive(Clone, Debug)]
@@ -115,14 +112,6 @@ impl LogSamples {
         let is_shared = |term| present.get(&term).is_some_and(|nodes| nodes.len() > 1);
         completeness.judge(is_shared, &mut self.results[0]);
         terms.judge(is_shared, &mut self.results[1]);
-    }
-}
-
-impl SampledResult {
-    #[expect(deprecated, reason = "fills the released field")]
-    fn report(&mut self, invariant: Invariant, violation: Violation) {
-        self.violation.get_or_insert_with(|| Finding { invariant, outcome: violation.outcome() });
-        self.first.get_or_insert(violation);
     }
 }
 

@@ -9,7 +9,7 @@ use super::history::record::{Record, Status};
 use super::levels::anomalies::{Anomaly, Occurrence};
 use super::levels::definition::{ATOMIC, Definition, Pattern, Visibility};
 use super::levels::isolation::Isolation;
-use super::levels::level::{CycleClass, Dependencies, Level, Order, all_classes};
+use super::levels::level::{CycleClass, Dependencies, Order, all_classes};
 use super::levels::requirement::{Requirement, Waivers};
 use super::schedule::{Witness, level_of};
 use super::versions::Versions;
@@ -17,14 +17,14 @@ use super::violation::Violation;
 
 /// The verdict on a history for one level.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Judgement<L = Level> {
+pub struct Judgement {
     /// The requested level.
-    pub level: L,
+    pub level: Isolation,
     /// Whether the level holds; `None` if undecided, for the reason in `doubt`.
     pub holds: Option<bool>,
     /// The strongest levels that hold, none of which implies another. Empty if none holds, or if
     /// `doubt` concerns all levels.
-    pub strongest: Vec<L>,
+    pub strongest: Vec<Isolation>,
     /// The anomalies that decide the verdict, most severe first. They may mask others: see
     /// [`Assessment::violations`].
     pub findings: Vec<Finding>,
@@ -41,7 +41,7 @@ pub struct Judgement<L = Level> {
 #[non_exhaustive]
 pub struct Assessment {
     /// The verdict with the waivers applied. Its `strongest` levels hold without any waiver.
-    pub judgement: Judgement<Isolation>,
+    pub judgement: Judgement,
     /// Examples of the waived anomalies that the level proscribes.
     pub waived: Vec<Finding>,
     /// The parts of the level that were not checked.

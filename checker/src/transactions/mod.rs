@@ -113,11 +113,12 @@ impl Transactions {
     /// # Errors
     /// The invocation of a transaction that never completed is malformed.
     pub fn judge_isolation(
-        self,
+        mut self,
         level: Isolation,
         should_stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Judgement<Isolation>, TransactionError> {
-        self.judge_among(level, &Isolation::ALL, should_stop)
+    ) -> Result<Judgement, TransactionError> {
+        let requirement = Requirement::default().or(level);
+        Ok(self.assess_levels(requirement, &InitialState::Empty, should_stop)?.remove(0).judgement)
     }
 
     /// The keys of the completed transactions.
@@ -135,7 +136,7 @@ impl Transactions {
         initial: &InitialState,
         should_stop: &(dyn Fn() -> bool + Sync),
     ) -> Result<Vec<Assessment>, TransactionError> {
-        let mut all = self.assess_among(requirement, initial, &Isolation::ALL, should_stop)?;
+        let mut all = self.assess_levels(requirement, initial, should_stop)?;
         if requirement.wants_each_kind {
             for violated in all.iter_mut().filter(|it| it.judgement.holds == Some(false)) {
                 survey::complete(&mut self.record, violated, requirement.waivers, should_stop);
@@ -144,28 +145,17 @@ impl Transactions {
         Ok(all)
     }
 
-    pub(crate) fn judge_among(
-        mut self,
-        level: Isolation,
-        all: &[Isolation],
-        should_stop: &(dyn Fn() -> bool + Sync),
-    ) -> Result<Judgement<Isolation>, TransactionError> {
-        let requirement = Requirement::default().or(level);
-        let mut one = self.assess_among(requirement, &InitialState::Empty, all, should_stop)?;
-        Ok(one.remove(0).judgement)
-    }
-
-    fn assess_among(
+    fn assess_levels(
         &mut self,
         requirement: Requirement,
         initial: &InitialState,
-        all: &[Isolation],
         should_stop: &(dyn Fn() -> bool + Sync),
     ) -> Result<Vec<Assessment>, TransactionError> {
         self.record.finish()?;
         let collisions = initial::apply(&mut self.record, initial);
-        let judge =
-            |record: &Record| judge::judge(&*versions_of(record), requirement, all, should_stop);
+        let judge = |record: &Record| {
+            judge::judge(&*versions_of(record), requirement, &Isolation::ALL, should_stop)
+        };
         let guessed = judge(&self.record);
         let holds = |one: &Assessment| one.judgement.holds == Some(true);
         if collisions.is_empty() || guessed.iter().all(holds) {

@@ -227,7 +227,8 @@ fn a_saved_scenario_must_fail_until_its_bug_is_fixed_and_never_again() {
                  [expect]\nviolation = \"linearizable\"\n"
             ),
         );
-        let done = scene.whitewater(&format!("run --regressions saved --system {system} --format json"));
+        let done =
+            scene.whitewater(&format!("run --regressions saved --system {system} --format json"));
         let rows = done.expect(code).json();
         assert_eq!(rows[0]["ok"], code == VALID, "{mark} {system}: {rows}");
     }

@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 
 use crate::backends::python;
 use crate::own_networks::allows_with;
-use crate::scene::{Scene, check, read_json};
+use crate::scene::{Scene, check};
 
 const LEADER: &str = "[[observer.log]]\nevent = 'leader'\nregex = 'leading term (?<term>\\d+)'\n";
 /// The mode that the node offers, and the mode of the run.

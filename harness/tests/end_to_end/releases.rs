@@ -115,6 +115,9 @@ fn a_run_of_another_schedule_is_never_taken_for_its_replay() {
         ("explain out/latest", USAGE),
     ] {
         let words = scene.whitewater(command).expect(code).words();
-        assert!(words.contains("version 0.1.0") && words.contains("whose schedule differs"), "{words}");
+        assert!(
+            words.contains("version 0.1.0") && words.contains("whose schedule differs"),
+            "{words}"
+        );
     }
 }

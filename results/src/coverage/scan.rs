@@ -19,7 +19,6 @@ use crate::assertions::{
 };
 use crate::checkpoints::name_within;
 use crate::lines::{self, Lines};
-use crate::manifest::AsRunManifest;
 use crate::marks::RunTimes;
 use crate::observers::{Observed, PatternMatches};
 use crate::run_dir::incarnation_of;
@@ -47,8 +46,7 @@ pub struct Scanned {
 }
 
 /// Reads the traces of all groups and the SDK output of all incarnations.
-pub fn scan(run: &RunDir, manifest: &impl AsRunManifest) -> Scanned {
-    let manifest = &*manifest.as_run_manifest();
+pub fn scan(run: &RunDir, manifest: &RunManifest) -> Scanned {
     let mut scanned = Scanned::default();
     match Observed::read(run, manifest) {
         Ok(Some(observed)) => {

@@ -17,7 +17,6 @@ mod archive;
 mod batch;
 mod by_time;
 mod chunks;
-mod compat;
 mod completions;
 mod decimal;
 mod decoded;
@@ -59,8 +58,6 @@ mod writer;
 mod zip_times;
 
 pub use archive::{Folder, is_archive, unpack};
-#[expect(deprecated, reason = "the released path")]
-pub use compat::is_something_else;
 pub use fields::{Timed, is_transaction};
 pub use format::Content;
 pub use late_replies::{LATE_PROCESS, open_with_late_replies};

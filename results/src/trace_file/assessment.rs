@@ -10,7 +10,6 @@ use protocol::NodeId;
 
 use super::reach::{Lag, Reach};
 use super::{has_no_traces, read_to_ends, stories_until};
-use crate::manifest::AsRunManifest;
 use crate::manifest::RunManifest;
 use crate::observers::{Durability, Observed};
 use crate::{Error, RunDir};
@@ -87,7 +86,7 @@ impl GroupFinding {
     pub fn stories(
         all: &[GroupFinding],
         run: &RunDir,
-        manifest: &impl AsRunManifest,
+        manifest: &RunManifest,
         should_stop: &dyn Fn() -> bool,
     ) -> Result<Vec<Vec<Witness>>, Error> {
         let mut stories = vec![Vec::new(); all.len()];
@@ -149,7 +148,7 @@ impl Assessment {
     pub fn stories(
         &self,
         run: &RunDir,
-        manifest: &impl AsRunManifest,
+        manifest: &RunManifest,
         should_stop: &dyn Fn() -> bool,
     ) -> Result<Vec<Vec<Witness>>, Error> {
         GroupFinding::stories(&self.findings, run, manifest, should_stop)
@@ -166,10 +165,9 @@ fn traces_of(run: &RunDir, group: Option<usize>) -> RunDir {
 /// [`Error::Io`] if an existing trace cannot be read.
 pub fn assess(
     run: &RunDir,
-    manifest: &impl AsRunManifest,
+    manifest: &RunManifest,
     should_stop: &dyn Fn() -> bool,
 ) -> Result<Assessment, Error> {
-    let manifest = &*manifest.as_run_manifest();
     let skipped = |why: &str| Ok(Assessment::uniform(&Outcome::Skipped { why: why.to_owned() }));
     if !manifest.traces {
         return skipped("the nodes do not trace");

@@ -7,21 +7,19 @@ use super::STOP_POLL_ITEMS;
 use super::assessment::supply;
 use super::node_trace::NodeTrace;
 use super::reach::{Lag, Reach};
-use crate::manifest::AsRunManifest;
+use crate::RunManifest;
 use crate::manifest::RunOutcome;
 use crate::observers::Observed;
 use crate::trace_ends::TraceEnds;
 use crate::{Error, RunDir};
 
 /// The family that a run's system declares, unless it is `none` or unknown.
-pub fn family_of(manifest: &impl AsRunManifest) -> Option<&'static Family> {
-    let manifest = &*manifest.as_run_manifest();
+pub fn family_of(manifest: &RunManifest) -> Option<&'static Family> {
     families::by_name(&manifest.system_model.family)
 }
 
 /// The finality rule, if the run's system declares one.
-pub fn confirmation_of(manifest: &impl AsRunManifest) -> Option<Confirmation> {
-    let manifest = &*manifest.as_run_manifest();
+pub fn confirmation_of(manifest: &RunManifest) -> Option<Confirmation> {
     Some(Confirmation::new(manifest.confirmations?, manifest.block_interval?.0))
 }
 
@@ -31,11 +29,10 @@ pub fn confirmation_of(manifest: &impl AsRunManifest) -> Option<Confirmation> {
 /// [`Error`] if an existing trace or `observers.json` cannot be read.
 pub fn read_family(
     run: &RunDir,
-    manifest: &impl AsRunManifest,
+    manifest: &RunManifest,
     family: &'static Family,
     should_stop: &dyn Fn() -> bool,
 ) -> Result<Traces, Error> {
-    let manifest = &*manifest.as_run_manifest();
     let observed = Observed::read(run, manifest)?;
 
     let mut setting = Setting::default();

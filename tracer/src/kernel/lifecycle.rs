@@ -170,7 +170,7 @@ impl Kernel {
             cursor += 16;
         }
 
-            align_stack(process, cursor + 16)?;
+        align_stack(process, cursor + 16)?;
         if let Some(ids) = self.processes[index].deferred_ids.take()
             && let Some(call) = find_syscall(code()).filter(|_| self.patcher.has_pages(index))
         {

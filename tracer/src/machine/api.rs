@@ -175,7 +175,7 @@ impl Machine {
         let forgets = program.forgets;
 
         let own: Vec<PathBuf> = program.folders.iter().map(|(_, seen)| seen.clone()).collect();
-        let hides_computer = self.kernel.view.hides_computer && image.is_none();
+        let hides_computer = image.is_none();
         if hides_computer && Path::new("/sys").is_dir() {
             program.folders.push((self.fixed_sys()?, "/sys".into()));
         }

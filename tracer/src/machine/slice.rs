@@ -176,8 +176,8 @@ fn delays_busy_thread(kernel: &mut Kernel, at: usize, r: &Registers) -> bool {
 
     let path = |index| {
         // Each call of glibc's localtime(3) checks this file.
-        let path = tracee::read_path(id, r.arg(index))
-            .filter(|it| it.as_os_str() != "/etc/localtime");
+        let path =
+            tracee::read_path(id, r.arg(index)).filter(|it| it.as_os_str() != "/etc/localtime");
         path.map(|it| hash(it.as_os_str().as_bytes()))
     };
     let call = match r.number() {

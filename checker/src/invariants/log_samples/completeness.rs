@@ -23,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Sample, SampledResult};
 use crate::invariants::anomaly;
-use crate::invariants::finding::{Focus, Invariant, Witness};
+use crate::invariants::finding::{Focus, Witness};
 use crate::invariants::violation::Violation;
 
 #[derive(Debug, Default)]
@@ -80,7 +80,7 @@ impl Completeness {
                 let events = vec![commit.clone(), leader.clone()];
                 let focus = Focus::idx(idx).and_term(term);
                 let violation = Violation::new(why, events, focus).of(anomaly::MISSING_ENTRY);
-                result.report(Invariant::LeaderCompleteness, violation);
+                result.first.get_or_insert(violation);
             }
         }
     }

@@ -17,7 +17,7 @@ use protocol::NodeId;
 
 use super::{Sample, SampledResult};
 use crate::invariants::anomaly;
-use crate::invariants::finding::{Focus, Invariant, Witness};
+use crate::invariants::finding::{Focus, Witness};
 use crate::invariants::violation::Violation;
 
 #[derive(Debug, Default)]
@@ -59,7 +59,7 @@ impl Terms {
                         );
                         let (events, focus) = (vec![witness.clone()], Focus::term(before));
                         let violation = Violation::new(why, events, focus).of(anomaly::TERM_LOST);
-                        result.report(Invariant::Monotonicity, violation);
+                        result.first.get_or_insert(violation);
                     }
                 }
                 let won = if is_shared(it.won) { it.won } else { 0 };

@@ -1,6 +1,6 @@
 //! Reads of one list with incompatible orders.
 
-use super::super::{Isolation, Judgement, Level, Transactions};
+use super::super::{Judgement, Level, Transactions};
 use super::notation::parse;
 use super::oracle::{Keys, judge};
 use crate::history::{Event, EventKind};
@@ -8,7 +8,7 @@ use crate::value::Value;
 
 /// Appends `count` values, reads each as a singleton list, and finally reads a value that was never
 /// written.
-fn contradicting(count: i64, level: Level) -> Judgement<Isolation> {
+fn contradicting(count: i64, level: Level) -> Judgement {
     let step = |name: &str, value: Value| Value::list([name.into(), Value::Int(1), value]);
     let appends = (1..=count).map(|it| [step("append", it.into()), step("append", it.into())]);
     let reads = (1..=count)

@@ -136,11 +136,7 @@ pub(super) fn history(keys: Keys, draw: &mut Draw) -> Vec<Transaction> {
     transactions
 }
 
-pub(super) fn judge(
-    keys: Keys,
-    transactions: &[Transaction],
-    level: Isolation,
-) -> Judgement<Isolation> {
+pub(super) fn judge(keys: Keys, transactions: &[Transaction], level: Isolation) -> Judgement {
     let mut requirement = Requirement::default().or(level);
     requirement.wants_witness = true;
     let assessed =

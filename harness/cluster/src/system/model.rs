@@ -5,62 +5,7 @@
 //! tolerate is no bug.
 
 use checker::families::{self, Failures, Family, Progress};
-use results::Span;
-use results::manifest::{PeerDelivery, SystemModel};
-use serde::{Deserialize, Serialize};
-
-/// The fault model of a system file.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(deny_unknown_fields)]
-pub struct Model {
-    /// The protocol family, such as `raft`, or `none`.
-    pub family: String,
-    /// Whether state survives `kill -9`. Otherwise the default faults kill no node.
-    pub durable: bool,
-    /// Whether a duplicate request applies once. Clients then retry with the same `msg_id`.
-    pub retry_safe: bool,
-    /// Whether nodes may forward requests. Unless `retry_safe`, peer messages are then never
-    /// duplicated or replayed.
-    #[serde(default = "yes")]
-    pub forwards: bool,
-    /// The delivery guarantee that the system needs from its peer links.
-    pub peer_delivery: PeerDelivery,
-    /// The maximum skew between two clocks, such as `100ms`. Default: unbounded.
-    pub clock_bound: Option<Span>,
-    /// Whether a node repairs a flipped bit at startup, or refuses to start.
-    #[serde(default)]
-    pub notices_damage: bool,
-    /// How many nodes may be faulty, as an integer formula of `n`.
-    #[serde(default = "minority")]
-    pub tolerates: String,
-    /// The system needs an operator once it has lost its majority.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub needs_majority: bool,
-    /// The operations that may wait for ever by design, each by its `f` in the history.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub blocking: Vec<String>,
-}
-
-fn yes() -> bool {
-    true
-}
-
-fn minority() -> String {
-    "(n-1)/2".to_owned()
-}
-
-impl Model {
-    /// The part that `run.json` has as `system_model`, where released readers refuse other keys.
-    pub fn recorded(&self) -> SystemModel {
-        let shared = serde_json::json!(Model {
-            needs_majority: false,
-            blocking: Vec::new(),
-            ..self.clone()
-        });
-        SystemModel::deserialize(shared).expect("the other fields are the same")
-    }
-}
+pub use results::manifest::SystemModel as Model;
 
 const PRECEDENCE: &[[char; 2]] = &[['+', '-'], ['*', '/']];
 

@@ -31,9 +31,7 @@ impl Coordinator {
             Phase::Recovering(wait) => Some(wait.until(now)),
             Phase::Comparing => self.replicas.as_ref().and_then(Replicas::next_wakeup),
             Phase::Preparing if self.workload.is_rounds() => Some(self.startup.until),
-            Phase::Draining | Phase::Concluding => {
-                self.detector.retry_at().filter(|at| *at > now)
-            }
+            Phase::Draining | Phase::Concluding => self.detector.retry_at().filter(|at| *at > now),
             Phase::Preparing | Phase::Closing | Phase::Finished => None,
         };
 

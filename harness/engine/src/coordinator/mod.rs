@@ -96,7 +96,6 @@ pub struct Coordinator {
     health_probe: Option<HealthProbe>,
     /// Whether a wait after the last heal has reached its limit, so that stacks may be of use.
     seems_stuck: bool,
-    is_deterministic: bool,
 }
 
 /// The nodes' breaches of the node contract.
@@ -156,7 +155,6 @@ impl Coordinator {
             detector: FailureDetector::new(&plan),
             health_probe: HealthProbe::new(&plan),
             seems_stuck: false,
-            is_deterministic: plan.is_deterministic,
             aim: aims.then(|| Aim::new(seed, &plan.faults.moments)),
             support: Some(support),
             episode_runner: EpisodeRunner::new(&plan),

@@ -264,8 +264,7 @@ impl Coordinator {
         };
         let absences = self.nodes.absences();
         let is_down = is_down || absences.is_any_down();
-        let awaits_service =
-            absences.are_awaited() || awaits_service;
+        let awaits_service = absences.are_awaited() || awaits_service;
 
         let is_lost = self.is_quorum_lost();
         let Phase::Recovering(wait) = &mut self.phase else { return None };

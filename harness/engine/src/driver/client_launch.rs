@@ -163,8 +163,8 @@ impl Launcher {
             )?;
         }
 
-            let variable = http_client::OP_TIMEOUT_VARIABLE.to_owned();
-            env.insert(variable, self.op_timeout.as_millis().to_string());
+        let variable = http_client::OP_TIMEOUT_VARIABLE.to_owned();
+        env.insert(variable, self.op_timeout.as_millis().to_string());
 
         let has_tests = self.system.commands.as_ref().is_some_and(TestCommands::are_for_antithesis);
         let needs_library = (self.system.antithesis || has_tests) && rootfs.is_none();

@@ -218,7 +218,7 @@ fn with_waived(mut check: Check, waived: &[Finding]) -> Check {
     check
 }
 
-fn names(judgement: &Judgement<Isolation>) -> Vec<&'static str> {
+fn names(judgement: &Judgement) -> Vec<&'static str> {
     judgement.strongest.iter().map(|level| level.name()).collect()
 }
 
@@ -276,11 +276,7 @@ fn finding_of(violation: &Violation, assessment: &Assessment) -> finding::Findin
     }
 }
 
-fn without_findings(
-    judgement: &Judgement<Isolation>,
-    extent: Extent,
-    ended: Option<Ended>,
-) -> Check {
+fn without_findings(judgement: &Judgement, extent: Extent, ended: Option<Ended>) -> Check {
     let name = judgement.level.name();
     let unknown = |reason: String| Check::new(name, CheckVerdict::Unknown, reason);
     if let Some(ended) = ended {

@@ -95,7 +95,7 @@ fn add_roles(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mu
     // Read errors are ignored: an unreadable fault log or sample file can only remove evidence.
     let faults = results::fault_log::read_fault_log(&run.faults());
     let faults = faults.map(|log| log.records).unwrap_or_default();
-    let Ok(samples) = status_log::read_samples_under(&run.statuses(), &faults) else { return };
+    let Ok(samples) = status_log::read_samples(&run.statuses(), &faults) else { return };
     let samples = samples.with_several_leaders_a_term(manifest.several_leaders_a_term);
     for check in checks.iter_mut().filter(|check| check.verdict == CheckVerdict::Skipped) {
         if samples.count() > 0 && Samples::JUDGED.iter().any(|it| it.name() == check.name) {

@@ -306,16 +306,14 @@ pub fn resolve_for_search(scenario: PartialSettings) -> Result<Settings, Error> 
 }
 
 fn resolve_with(
-    scenario: PartialSettings,
+    mut scenario: PartialSettings,
     adapt: fn(System) -> System,
 ) -> Result<Resolution, Error> {
-    let mut scenario = scenario.without_reserved_options()?;
     cluster::system::originals::fall_back(&mut scenario);
     let gst = gst::Request::take(&mut scenario);
     let name = scenario.system.clone().unwrap_or_else(|| Settings::default().system);
     let system = System::load_for(&name, scenario.workload.as_deref()).ok().map(adapt);
     let defaults = system.as_ref().and_then(|it| it.scenario(&name));
-    let defaults = defaults.map(PartialSettings::without_reserved_options).transpose()?;
     let sources = Sources { system: system.as_ref(), defaults };
 
     let (mut set, mut firm, mut origins) = (scenario.clone(), scenario.clone(), BTreeMap::new());
@@ -355,8 +353,7 @@ fn resolve_with(
 ///
 /// # Errors
 /// As for [`resolve`].
-pub fn resolve_standalone(scenario: PartialSettings) -> Result<Settings, Error> {
-    let mut scenario = scenario.without_reserved_options()?;
+pub fn resolve_standalone(mut scenario: PartialSettings) -> Result<Settings, Error> {
     cluster::system::originals::fall_back(&mut scenario);
     let gst = gst::Request::take(&mut scenario).if_given();
     make_absolute(&mut scenario.binary, &mut scenario.upgrade_to);

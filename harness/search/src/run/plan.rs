@@ -186,9 +186,7 @@ impl Prepared {
             forwards: system.model.forwards && can.routes_messages,
             durable_within: self.workloads.final_time(self.recovery_limit()),
             read_at_each_node: self.workloads.read_at_each_node(),
-            verification_time: self
-                .workloads
-                .verification_time(self.scenario.time_limit.0),
+            verification_time: self.workloads.verification_time(self.scenario.time_limit.0),
         }
     }
 

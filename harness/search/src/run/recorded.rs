@@ -63,7 +63,8 @@ impl Prepared {
 
     /// The version of the schedule that runs follow; `None` if they see another host than this.
     pub fn schedule_version(&self) -> Option<u32> {
-        let is_elsewhere = self.backend().is_traced() && (self.restored.is_some() || self.is_packed());
+        let is_elsewhere =
+            self.backend().is_traced() && (self.restored.is_some() || self.is_packed());
         (!is_elsewhere).then_some(cluster::host::release::SCHEDULE)
     }
 

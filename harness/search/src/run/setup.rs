@@ -7,7 +7,6 @@ use checker::families::raft;
 use cluster::host::environment::BASIC;
 use cluster::host::{machine, release};
 use cluster::manifest::Manifest;
-use cluster::nemesis::kinds::stall;
 use cluster::system::Portable;
 use cluster::{observe, system};
 use engine::driver::Launcher;
@@ -213,14 +212,13 @@ impl Prepared {
             ),
             real_election_timeout_ms_max: Some(self.timing().election_timeout_ms_max),
             several_leaders_a_term: self.built.system.terms == system::Terms::SeveralLeaders,
-            ..RunManifest::new(run_dir.id(), scenario, model, self.built.system.model.recorded())
+            ..RunManifest::new(run_dir.id(), scenario, model, self.built.system.model.clone())
         }));
 
         if self.backend().is_traced() {
             manifest.virtual_unix_ns = Some(begins_ns(self.scenario.date));
             manifest.internal.repeats_with = Some(self.repeats_with());
-            manifest.internal.host =
-                self.surroundings().host;
+            manifest.internal.host = self.surroundings().host;
         }
 
         if self.is_packed() {

@@ -332,11 +332,7 @@ impl Workloads {
     }
 
     /// How long an acknowledged write may be missing from the final reads, if that is checked.
-    fn durable_within(
-        &self,
-        chosen: &Chosen,
-        recovery_limit: Duration,
-    ) -> Option<Duration> {
+    fn durable_within(&self, chosen: &Chosen, recovery_limit: Duration) -> Option<Duration> {
         let staleness = match self.promises.reads {
             Reads::Within(span) => span.0,
             Reads::Eventual => CONVERGENCE,
@@ -359,17 +355,13 @@ impl Workloads {
 
     /// The extra time in which the final reads may read every written key at several nodes.
     pub fn verification_time(&self, time_limit: Duration) -> Duration {
-        let is_needed = self.all.iter().any(Chosen::verifies_writes)
-            || !self.read_at_each_node().is_empty();
+        let is_needed =
+            self.all.iter().any(Chosen::verifies_writes) || !self.read_at_each_node().is_empty();
         if is_needed { time_limit.saturating_mul(3) } else { Duration::ZERO }
     }
 
     /// The model and parameters by which each workload's history is judged.
-    pub fn parts(
-        &self,
-        behaviours: &Generators,
-        recovery_limit: Duration,
-    ) -> Vec<Part> {
+    pub fn parts(&self, behaviours: &Generators, recovery_limit: Duration) -> Vec<Part> {
         let part = |((name, judged_by), chosen): ((&str, ModelRef), &Chosen)| {
             let WorkloadModel { name: model, init } = recorded(&judged_by);
             let is_enforced = self.enforces_reads(chosen);

@@ -95,8 +95,7 @@ impl Record {
         };
 
         // A traced clock runs ahead by less than a tick, so an event would follow the fault that it triggers.
-        let runs_ahead = manifest.virtual_unix_ns.is_some()
-            && !manifest.observed;
+        let runs_ahead = manifest.virtual_unix_ns.is_some() && !manifest.observed;
         let tick = if runs_ahead { tracer::limits::TICK_NS as i64 } else { 1 };
 
         let mut events = Vec::new();

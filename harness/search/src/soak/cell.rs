@@ -87,7 +87,7 @@ impl Cell {
     pub fn differences(&self, other: &Cell) -> BTreeSet<String> {
         [self, other].iter().for_each(|it| seen::add(&it.scenario, None, None));
 
-        // A stored scenario has its newer keys among the options, with the prefix `@`.
+        // A stored scenario has some keys among the options, with the prefix `@`.
         let fields = |cell: &Cell| {
             let mut all = without_secrets(json!(cell.scenario));
             let options = all["options"].take();

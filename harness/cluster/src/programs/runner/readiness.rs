@@ -109,7 +109,7 @@ impl Runner {
         }
         let first_asked = *self.state().waits.entry(subject).or_insert_with(Instant::now);
         let Some(why) = closed(node, &state.ports) else {
-                self.state().opened.entry(node.to_owned()).or_insert(first_asked.elapsed());
+            self.state().opened.entry(node.to_owned()).or_insert(first_asked.elapsed());
             return None;
         };
         (has_waited && incarnation == 0 || self.may_open(node, first_asked.elapsed()))

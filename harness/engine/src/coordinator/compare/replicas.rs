@@ -208,10 +208,10 @@ impl Replicas {
     fn failed(&mut self, now: Nanos, why: &str, is_unavailable: bool) {
         self.unavailable_since = self.unavailable_since.or(is_unavailable.then_some(now));
         let is_first = self.unserved.iter().all(|it| it.unavailable_at.is_none());
-        let outage_end =
-            self.unavailable_since.filter(|_| is_first && self.has_quorum).map(|since| {
-                since.saturating_add(nanos(CONVERGENCE_TIMEOUT)).max(self.recovery_end)
-            });
+        let outage_end = self
+            .unavailable_since
+            .filter(|_| is_first && self.has_quorum)
+            .map(|since| since.saturating_add(nanos(CONVERGENCE_TIMEOUT)).max(self.recovery_end));
         let node = &self.nodes[self.answers.len()];
         let is_awaited = self
             .wait_limit

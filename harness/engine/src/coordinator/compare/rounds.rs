@@ -149,11 +149,7 @@ impl Rounds {
             requested: None,
             writes: Writes::default(),
             timers: Timers::default(),
-            scanner: Scanner::new(
-                own.api.clone(),
-                plan.clients.count + 1,
-                plan.clients.op_timeout,
-            ),
+            scanner: Scanner::new(own.api.clone(), plan.clients.count + 1, plan.clients.op_timeout),
             states: States::new(own.api.clone()),
             locality: None,
             unfenced_passes: 0,

@@ -23,11 +23,7 @@ impl Coordinator {
 
         // Before a restart, every node must show that it does not hang.
         let restart_due_at = self.faults.restart_due_at;
-        let unheard = if can_ask {
-            detector.unheard(restart_due_at.unwrap_or(now))
-        } else {
-            None
-        };
+        let unheard = if can_ask { detector.unheard(restart_due_at.unwrap_or(now)) } else { None };
         self.faults.has_unheard_node = unheard.is_some();
 
         if let Some(health_probe) = &mut self.health_probe {

@@ -17,7 +17,7 @@ const BEFORE: &str = "1r+ 2r+ 1w+ 2w+";
 fn play(events: &str) -> &'static str {
     let mut plan = plan(0, 1, None);
     plan.recovery.blocking = vec!["block".into()];
-    let (mut detector, nodes) = (FailureDetector::new(&plan).unwrap(), Nodes::new(&plan.nodes));
+    let (mut detector, nodes) = (FailureDetector::new(&plan), Nodes::new(&plan.nodes));
     let (mut now, mut disturbance) = (0, Disturbance::default());
 
     for word in events.split(' ') {

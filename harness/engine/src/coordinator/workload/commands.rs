@@ -318,8 +318,7 @@ impl Scheduler {
     }
 
     pub fn is_idle(&self, now: Nanos) -> bool {
-        let is_surveying = self.control.survey_due.is_some()
-            || self.control.is_asking;
+        let is_surveying = self.control.survey_due.is_some() || self.control.is_asking;
         self.have_commands_ended(now) && !is_surveying
     }
 
@@ -450,8 +449,7 @@ impl Scheduler {
         });
         // Prefer awaited commands only on every second turn, because they may depend on the other
         // commands.
-        let is_awaited =
-            |it: &TestCommand| self.service.awaits(&it.name);
+        let is_awaited = |it: &TestCommand| self.service.awaits(&it.name);
         if self.ticks.is_multiple_of(2) && candidates.iter().any(is_awaited) {
             candidates.retain(is_awaited);
         }
@@ -561,8 +559,7 @@ impl Scheduler {
             None => status.to_string(),
         };
 
-        let is_idle = command.kind.runs_under_faults()
-            && replies.are_none();
+        let is_idle = command.kind.runs_under_faults() && replies.are_none();
         self.results.idle += u64::from(is_ok && is_idle);
         let outcome = match is_ok {
             true if is_idle && replies.has_server_error => {
@@ -577,9 +574,7 @@ impl Scheduler {
         };
         self.complete(client, &command, invocation, outcome, out);
 
-        if command.kind.phase() == Kind::After.phase()
-            && self.queue.is_empty()
-        {
+        if command.kind.phase() == Kind::After.phase() && self.queue.is_empty() {
             self.due = now.saturating_add(nanos(CRASH_GRACE));
         }
         if matches!(status, ExitStatus::Signal { .. }) {

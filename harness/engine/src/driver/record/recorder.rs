@@ -242,7 +242,7 @@ impl Recorder {
                 manifest.times.healed_at = Some(time);
                 // Containers wait for this file to repeat their health checks.
                 let ready = self.run_dir.path().join(READY);
-                if manifest.internal.surveys_nodes && ready.is_dir() {
+                if ready.is_dir() {
                     results::write_atomically(&ready.join(HEALED), b"")?;
                 }
             }

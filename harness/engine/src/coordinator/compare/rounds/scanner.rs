@@ -60,11 +60,7 @@ pub struct Scanner {
 }
 
 impl Scanner {
-    pub fn new(
-        api: Arc<Api>,
-        client: ClientIndex,
-        op_timeout: Duration,
-    ) -> Scanner {
+    pub fn new(api: Arc<Api>, client: ClientIndex, op_timeout: Duration) -> Scanner {
         // The runner applies the timeout to each command.
         let timeout = op_timeout.saturating_mul(api.reads.len() as u32 + 3);
         let reader = Reader::new(client).with_timeout(timeout);

@@ -338,7 +338,7 @@ impl Driver for Traced {
             NodeSignal::Terminate if !self.sim.coordinator.is_stopping() => {
                 self.nodes[at].is_terminating = true;
                 if let Some(program) = self.nodes[at].program {
-                        self.machine.await_all_processes(program);
+                    self.machine.await_all_processes(program);
                     self.machine.signal(program, self.nodes[at].stop_signal.number());
                 }
             }
