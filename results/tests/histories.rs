@@ -68,11 +68,9 @@ fn the_same_history_in_every_form() {
     let utf_16_edn: Vec<u8> =
         format!("\u{feff}{EDN_LINES}").encode_utf16().flat_map(u16::to_le_bytes).collect();
     let padded = [JSONL.as_bytes(), &[0; 9_000]].concat();
-    let returns = EDN_LINES.replace('\n', "\r");
     // Quoted numbers and untidy types, as in spreadsheet exports.
     let texts = JSONL.replace("\"process\":0", "\"process\":\"0\"").replace("\"ok\"", "\" OK\"");
-    let forms: [&[u8]; 18] = [
-        returns.as_bytes(),
+    let forms: [&[u8]; 17] = [
         texts.as_bytes(),
         array.as_bytes(),
         wrapped.as_bytes(),

@@ -122,6 +122,25 @@ fn the_worst_verdict_gives_the_exit_code() {
     }
 }
 
+#[test]
+fn a_directory_does_not_hide_unsupported_text() {
+    let printed = "0\t:invoke\t:write\t1\n0\t:ok\t:write\t1\n";
+    let unmarked = Vec::from_iter(printed.encode_utf16().flat_map(u16::to_le_bytes));
+    let returns = printed.replace('\n', "\r").into_bytes();
+
+    for (content, cause) in [(unmarked, "UTF-16 without a byte-order mark"), (returns, "CR alone")]
+    {
+        let scene = Scene::new("check-unsupported");
+        scene.file("store/good.jsonl", WRITE);
+        scene.file("store/history.txt", &content);
+        scene.file("logs/n1.log", &content);
+        for directory in ["store", "logs"] {
+            let done = scene.whitewater(&format!("check {directory}")).expect(USAGE);
+            assert!(done.stderr.contains(cause), "{done}");
+        }
+    }
+}
+
 /// File name, content, exit code and expected message.
 const HOSTILE: &[(&str, &[u8], u8, &str)] = &[
     ("empty.jsonl", b"", UNKNOWN, "this shows nothing"),

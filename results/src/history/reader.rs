@@ -38,9 +38,9 @@ pub struct Torn {
 /// - operations with call and return times (Porcupine, etcd's robustness suite), which are sorted
 ///   by time.
 ///
-/// Input may be compressed with zstd or gzip, and encoded in UTF-16. Events of non-integer
-/// processes are skipped. An incomplete last line without a newline is omitted, and reported by
-/// [`HistoryReader::torn`].
+/// Input may be compressed with zstd or gzip, and encoded in UTF-16 with a byte-order mark. Events
+/// of non-integer processes are skipped. An incomplete last line without a newline is omitted, and
+/// reported by [`HistoryReader::torn`].
 ///
 /// Keys may be embedded in values, as the `[key value]` tuples of `jepsen.independent` or as
 /// `{"key": "x", "value": 1}`. This is assumed if one invocation is unambiguous, such as a read of

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use super::decoded::decoded;
+use super::decoded::{Unsupported, decoded};
 use super::file_part::Part;
 use super::format::Content;
 use super::{detect, etcd, late_replies, printed, probe};
@@ -265,6 +265,14 @@ impl HistorySource {
     /// Whether the source can be read, and is not binary.
     pub fn is_text(&self, should_stop: &ShouldStop) -> bool {
         self.start(should_stop).is_some_and(|start| detect::format(&start).is_ok())
+    }
+
+    /// Whether the source is text with an unsupported encoding or line ending. Its content is then
+    /// unknown, so a search of a directory must not skip it.
+    pub fn is_unsupported_text(&self) -> bool {
+        let opened = self.is_lasting().then(|| self.open_undecoded().ok()).flatten();
+        let error = opened.and_then(|it| decoded(it).err());
+        error.is_some_and(|it| it.get_ref().is_some_and(|cause| cause.is::<Unsupported>()))
     }
 
     /// Streams the source to `take`, decompressed and decoded to UTF-8. Returns false if it ends

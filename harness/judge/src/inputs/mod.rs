@@ -239,7 +239,9 @@ impl Discovery {
         let log = forms.iter().find(|(rank, _)| JEPSEN_HISTORIES[*rank] == "jepsen.log");
         let log = log.map(|(_, log)| log.clone());
         let mut forms = forms.into_iter().map(|(_, source)| source);
-        let Some(best) = forms.find(|it| it.content() == Content::History) else { return };
+        let is_history =
+            |it: &HistorySource| it.content() == Content::History || it.is_unsupported_text();
+        let Some(best) = forms.find(is_history) else { return };
         let is_test = JEPSEN_FILES.iter().any(|name| entries.contains_key(&path.join(name)));
         self.subjects.push(Subject::History(best.with_jepsen_log(log)));
         entries.retain(|path, _| jepsen_rank(path).is_none());
@@ -251,9 +253,10 @@ impl Discovery {
 
     fn file(&mut self, path: &Path, source: Option<HistorySource>) {
         let may_be_log = self.seeks_logs && !is_named_like_archive(path);
-        if let Some(log) =
-            source.as_ref().filter(|it| may_be_log && self.is_log(it, &logs::until_interrupted()))
-        {
+        let is_log = |it: &HistorySource| {
+            self.is_log(it, &logs::until_interrupted()) || it.is_unsupported_text()
+        };
+        if let Some(log) = source.as_ref().filter(|it| may_be_log && is_log(it)) {
             return self.logs.push(log.clone());
         }
 
