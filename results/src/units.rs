@@ -7,6 +7,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use jiff::fmt::friendly::SpanParser;
+use parse_size::ByteSuffix;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::Error;
@@ -20,70 +22,23 @@ const DURATION_UNITS: [(&str, u64); 6] = [
     ("h", 3_600_000_000_000),
 ];
 
-const SIZE_UNITS: [(&str, u64); 7] = [
-    ("B", 1),
-    ("KiB", 1 << 10),
-    ("MiB", 1 << 20),
-    ("GiB", 1 << 30),
-    ("KB", 1_000),
-    ("MB", 1_000_000),
-    ("GB", 1_000_000_000),
-];
+const SIZE_UNITS: [(&str, u64); 4] =
+    [("B", 1), ("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30)];
 
 const DURATION_WANTED: &str =
     "a duration: a number and one of ns, us, ms, s, m, h, such as `500ms`, `60s` or `1h30m`";
 const SIZE_WANTED: &str =
     "a size: a number and one of B, KiB, MiB, GiB, KB, MB, GB, such as `512MiB` or `4GiB`";
 
-/// Splits off the first decimal number and its unit, and returns both with the rest.
-fn number_and_unit(text: &str) -> Option<(&str, &str, &str)> {
-    let unit_at = text.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-    let (number, rest) = text.split_at(unit_at);
-    let end = rest.find(|c: char| !c.is_ascii_alphabetic()).unwrap_or(rest.len());
-    (!number.is_empty() && end > 0).then(|| (number, &rest[..end], &rest[end..]))
-}
-
-/// The exact product of a decimal `number` and `factor`; `None` if it is fractional or overflows.
-fn scaled(number: &str, factor: u64) -> Option<u64> {
-    let (integer, fraction) = number.split_once('.').unwrap_or((number, ""));
-    if integer.is_empty() || (number.contains('.') && fraction.is_empty()) || fraction.len() > 18 {
-        return None;
-    }
-    let mut total = integer.parse::<u64>().ok()?.checked_mul(factor)?;
-    if !fraction.is_empty() {
-        let denominator = 10u128.pow(u32::try_from(fraction.len()).ok()?);
-        let part = u128::from(fraction.parse::<u64>().ok()?) * u128::from(factor);
-        if !part.is_multiple_of(denominator) {
-            return None;
-        }
-        total = total.checked_add(u64::try_from(part / denominator).ok()?)?;
-    }
-    Some(total)
-}
-
-fn parse_units(text: &str, units: &[(&str, u64)], many: bool) -> Option<u64> {
-    let mut rest = text.trim();
-    let mut total = 0u64;
-    loop {
-        let (number, unit, after) = number_and_unit(rest)?;
-        let &(_, factor) = units.iter().find(|(name, _)| *name == unit)?;
-        total = total.checked_add(scaled(number, factor)?)?;
-        if after.is_empty() {
-            return Some(total);
-        }
-        if !many {
-            return None;
-        }
-        rest = after;
-    }
-}
-
 /// Reads a duration such as `60s`, `1.5s` or `1h30m`.
 ///
 /// # Errors
-/// [`Error::Setting`] if it is malformed, or longer than about 584 years.
+/// [`Error::Setting`] if it is malformed, or longer than about 292 years.
 pub fn parse_duration(text: &str) -> Result<Duration, Error> {
-    parse_units(text, &DURATION_UNITS, true)
+    // jiff takes a comma for a decimal point, so it would read `1,500ms` as 1.5 ms.
+    let parsed = SpanParser::new().parse_duration(text.trim()).ok().filter(|_| !text.contains(','));
+    parsed
+        .and_then(|it| u64::try_from(i64::try_from(it.as_nanos()).ok()?).ok())
         .map(Duration::from_nanos)
         .ok_or_else(|| Error::setting(text, DURATION_WANTED))
 }
@@ -93,12 +48,13 @@ pub fn parse_duration(text: &str) -> Result<Duration, Error> {
 /// # Errors
 /// [`Error::Setting`] if it is malformed.
 pub fn parse_size(text: &str) -> Result<u64, Error> {
-    parse_units(text, &SIZE_UNITS, false).ok_or_else(|| Error::setting(text, SIZE_WANTED))
+    let config = parse_size::Config::new().with_byte_suffix(ByteSuffix::Require);
+    config.parse_size(text.trim()).map_err(|_| Error::setting(text, SIZE_WANTED))
 }
 
 /// A duration in the largest unit that gives a whole number.
 pub fn format_duration(duration: Duration) -> String {
-    let ns = u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
+    let ns = i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX).cast_unsigned();
     let largest =
         DURATION_UNITS.iter().rev().find(|(_, factor)| ns > 0 && ns.is_multiple_of(*factor));
     let &(unit, factor) = largest.unwrap_or(&("s", 1_000_000_000));
@@ -107,9 +63,8 @@ pub fn format_duration(duration: Duration) -> String {
 
 /// A size in the largest binary unit that gives a whole number.
 pub fn format_size(bytes: u64) -> String {
-    let binary = &SIZE_UNITS[..4];
     let largest =
-        binary.iter().rev().find(|(_, factor)| bytes > 0 && bytes.is_multiple_of(*factor));
+        SIZE_UNITS.iter().rev().find(|(_, factor)| bytes > 0 && bytes.is_multiple_of(*factor));
     let &(unit, factor) = largest.unwrap_or(&("B", 1));
     format!("{}{unit}", bytes / factor)
 }
@@ -219,7 +174,9 @@ mod tests {
             ("", None),
             ("s", None),
             ("-1s", None),
-            ("1 s", None),
+            ("1 s", ms(1000)),
+            ("1,500ms", None),
+            ("1.5h30m", None),
             (".5s", None),
             ("1.s", None),
             ("1..5s", None),
@@ -231,7 +188,8 @@ mod tests {
         }
         assert_eq!(parse_size("4GiB").unwrap(), 4 << 30);
         assert_eq!(parse_size("1.5KiB").unwrap(), 1536);
-        assert!(parse_size("4G").is_err());
+        assert_eq!(parse_size("2KB").unwrap(), 2000);
+        assert!(parse_size("4G").is_err() && parse_size("4").is_err());
         let error = parse_duration("60").unwrap_err().to_string();
         assert!(error.starts_with("`60` is not a duration"), "{error}");
     }
@@ -246,6 +204,7 @@ mod tests {
             ("1MiB", Some((60, 1 << 20))),
             ("10s,20s", None),
             ("10s,", None),
+            ("512M", None),
             ("", None),
         ] {
             let parsed = text.parse::<BudgetLimits>().ok();
@@ -255,7 +214,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn formatting_round_trips(ns in any::<u64>(), bytes in any::<u64>()) {
+        fn formatting_round_trips(ns in 0..=i64::MAX.cast_unsigned(), bytes in any::<u64>()) {
             let budget = BudgetLimits { time: Duration::from_nanos(ns), bytes };
             prop_assert_eq!(budget.to_string().parse::<BudgetLimits>().unwrap(), budget);
         }
