@@ -1,6 +1,14 @@
 #![no_main]
 #![allow(dead_code)]
 
+// Stands in for the crate from which `envelopes` imports `host::ansi`.
+extern crate self as cluster;
+mod host {
+    pub use crate::ansi;
+}
+
+#[path = "../../../harness/cluster/src/host/ansi.rs"]
+pub mod ansi;
 #[path = "../../../harness/judge/src/logs/envelopes.rs"]
 mod envelopes;
 #[path = "../../../harness/judge/src/logs/sections.rs"]

@@ -1,5 +1,6 @@
 //! The machine that the harness runs on: process supervision, capability probes, files and logs.
 
+pub mod ansi;
 pub mod antithesis;
 pub mod command;
 pub mod cpu_meter;

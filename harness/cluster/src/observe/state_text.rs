@@ -4,11 +4,12 @@
 //! logger may add a prefix and colours, and concurrent threads may join several states into one
 //! line.
 
-use std::borrow::Cow;
 use std::sync::LazyLock;
 
 use memchr::memmem::Finder;
 use protocol::state::{MARKER, StateLine};
+
+use crate::host::ansi::without_colours;
 
 static FINDER: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(MARKER));
 
@@ -26,11 +27,4 @@ pub fn each_state(line: &str, mut visit: impl FnMut(&str)) -> bool {
         }
     }
     has_state
-}
-
-pub fn without_colours(line: &str) -> Cow<'_, str> {
-    match memchr::memchr(0x1b, line.as_bytes()) {
-        Some(_) => anstream::adapter::strip_str(line).to_string().into(),
-        None => line.into(),
-    }
 }

@@ -6,8 +6,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use cluster::host::ansi::without_colours;
 use cluster::observe::library;
-use cluster::observe::state_text::without_colours;
 use protocol::state::{MARKER, StateLine};
 use results::history::{Content, HistorySource};
 use results::{BudgetLimits, ShouldStop, shown};

@@ -6,6 +6,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
+use cluster::host::ansi::without_colours;
 use protocol::state::MARKER;
 use serde::Deserialize;
 
@@ -78,8 +79,8 @@ impl Envelopes {
             Message { text: without_inner_timestamps(line), ..Message::default() }
         };
 
-        if memchr::memchr(0x1b, message.text.as_bytes()).is_some() {
-            message.text = anstream::adapter::strip_str(&message.text).to_string().into();
+        if let Cow::Owned(text) = without_colours(&message.text) {
+            message.text = text.into();
         }
         Some(message)
     }

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use checker::families::raft;
 use checker::invariants::{Invariant, Timing, Witness};
+use cluster::host::ansi::without_colours;
 use cluster::manifest::Manifest;
 use cluster::observe::library;
-use cluster::observe::state_text::without_colours;
 use protocol::state::StateLine;
 use results::evidence::{Basis, Evidence};
 use results::observers::Observed;

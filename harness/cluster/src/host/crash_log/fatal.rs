@@ -9,9 +9,8 @@ use nix::libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
 
 use super::memory_fault::{is_memory_fault, signal_of};
 use super::uncaught::is_undefined;
-use super::{
-    PANIC_PREFIXES, ends_traceback, is_exception, is_frame, locate_crash, panic_at, without_colour,
-};
+use super::{PANIC_PREFIXES, ends_traceback, is_exception, is_frame, locate_crash, panic_at};
+use crate::host::ansi::without_colours;
 use crate::host::guardian::ExitStatus;
 use crate::host::stop_signal::is_orderly;
 
@@ -43,7 +42,7 @@ pub fn has_crashed(status: ExitStatus, log: &[String]) -> bool {
 
 /// Whether a process crashed, given its own stderr, and the `silence` between that and its exit.
 pub fn is_crash(code: i32, stderr: &str, silence: Duration) -> bool {
-    let lines = Vec::from_iter(stderr.lines().map(without_colour));
+    let lines = Vec::from_iter(stderr.lines().map(|line| without_colours(line).into_owned()));
     match code {
         0 => false,
         GO_PANIC if has_go_traceback(&lines) => true,

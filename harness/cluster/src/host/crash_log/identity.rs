@@ -10,8 +10,9 @@ use std::ops::Range;
 use super::java::Trace;
 use super::{
     FATAL, GAP, SIGNALS, ends_traceback, is_exception, is_frame, locate_crash, locate_last_report,
-    panic_at, with_root_cause, without_colour,
+    panic_at, with_root_cause,
 };
+use crate::host::ansi::without_colours;
 
 /// Marks a message that may be unrelated to the exit.
 pub const LAST_LINE: &str = " [last line]";
@@ -77,7 +78,7 @@ fn starts_with_any(text: &str, prefixes: &[&str]) -> bool {
 }
 
 fn plain(log: &[String]) -> Vec<String> {
-    log.iter().map(|line| without_colour(line)).collect()
+    log.iter().map(|line| without_colours(line).into_owned()).collect()
 }
 
 /// Identifies the crash at the end of a log. `None` if the log has no crash message.

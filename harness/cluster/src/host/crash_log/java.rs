@@ -7,6 +7,7 @@
 use tracer::jvm::{is_of_jdk, is_own_class};
 
 use super::{GAP, is_disconnection, is_frame};
+use crate::host::ansi::without_colours;
 
 const CAUSED_BY: &str = "Caused by: ";
 const DEFAULT_HANDLER: &str = "Exception in thread \"";
@@ -85,11 +86,10 @@ fn of_handler(line: &str) -> Option<&str> {
 /// JSON has all of it. `previous` is the last line that is not blank.
 pub fn uncaught(previous: &str, line: &str) -> Option<String> {
     let (record, trace) = match line.starts_with('{') && line.contains("\\n\\tat ") {
-        true => (line, trace_in(&serde_json::from_str(line).ok()?)?.to_owned()),
-        false if line.contains('\x1b') => (previous, super::without_colour(line)),
-        false => return ends_thread(previous, line).then(|| line.to_owned()),
+        true => (line, trace_in(&serde_json::from_str(line).ok()?)?.to_owned().into()),
+        false => (previous, without_colours(line)),
     };
-    ends_thread(record, trace.lines().next()?).then_some(trace)
+    ends_thread(record, trace.lines().next()?).then(|| trace.into_owned())
 }
 
 fn trace_in(value: &serde_json::Value) -> Option<&str> {

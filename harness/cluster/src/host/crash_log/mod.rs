@@ -14,6 +14,8 @@ mod uncaught;
 
 use std::collections::BTreeSet;
 
+use crate::host::ansi::without_colours;
+
 pub use fatal::{has_crashed, is_crash};
 pub use identity::{
     LAST_LINE, continues, identify, identify_first, identify_plain, is_distinctive, last_of_chain,
@@ -119,7 +121,7 @@ pub fn shows_defect(log: &[String]) -> bool {
 
 /// The cause of the exit, on one line: the crash message, or else the last message.
 pub fn cause(log: &[String]) -> Option<String> {
-    let lines: Vec<String> = log.iter().map(|line| without_colour(line)).collect();
+    let lines: Vec<String> = log.iter().map(|line| without_colours(line).into_owned()).collect();
     let parts: Vec<&str> = locate(&lines).into_iter().map(|at| lines[at].trim()).collect();
     (!parts.is_empty()).then(|| parts.join(" ").chars().take(CAUSE_CHARS_MAX).collect())
 }
@@ -133,7 +135,7 @@ pub fn report_start(log: &[String]) -> Option<&String> {
 /// The lines of a log that are kept with a finding: the cause, its first frames, and the tail.
 pub fn excerpt(log: &str) -> Vec<String> {
     let lines = log.lines().filter(|line| !protocol::state::StateLine::is_in(line));
-    let lines: Vec<String> = lines.map(without_colour).collect();
+    let lines: Vec<String> = lines.map(|line| without_colours(line).into_owned()).collect();
     let located = locate(&lines);
     let mut kept: BTreeSet<usize> = located.iter().copied().collect();
     if let Some(&first) = kept.first() {
@@ -273,14 +275,6 @@ fn is_exception(line: &str) -> bool {
 fn ends_traceback(before: &[String]) -> bool {
     let mut frames = before.iter().rev().take_while(|line| line.starts_with(' '));
     frames.any(|line| line.starts_with("  File \""))
-}
-
-/// Removes ANSI control sequences (CSI).
-fn without_colour(line: &str) -> String {
-    let mut parts = line.split("\x1b[");
-    let first = parts.next();
-    let rest = parts.map(|part| part.split_once(|c| matches!(c, '@'..='~')).map_or("", |it| it.1));
-    first.into_iter().chain(rest).collect()
 }
 
 #[cfg(test)]

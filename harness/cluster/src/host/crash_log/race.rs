@@ -7,7 +7,7 @@
 
 mod frame;
 
-use super::without_colour;
+use crate::host::ansi::without_colours;
 use crate::words::truncate;
 use frame::{Frame, Origin};
 
@@ -64,7 +64,7 @@ impl Race {
     /// Reads a report that begins in the first line.
     pub fn of(report: &[String]) -> Option<Race> {
         Race::start(report.first()?)?;
-        let lines = Vec::from_iter(report.iter().map(|it| without_colour(it)));
+        let lines = Vec::from_iter(report.iter().map(|it| without_colours(it).into_owned()));
 
         // A wrapper may put a label before each line.
         let margin = Race::start(&lines[0])?;
@@ -248,7 +248,7 @@ Goroutine 8 (running) created at:
     proptest! {
         #[test]
         fn a_damaged_report_is_quoted_as_it_is(at in 0..400_usize, junk in "[é#<(\\] \n]{0,6}") {
-            for report in [GO, &without_colour(TSAN)] {
+            for report in [GO, &without_colours(TSAN)] {
                 let at = at % report.len();
                 let text = format!("{}{junk}{}", &report[..at], &report[at..]);
                 prop_assert!(race(&text).is_none_or(|it| text.starts_with(&it.stacks.join("\n"))));

@@ -5,6 +5,7 @@
 
 use super::memory_fault::names_fault;
 use super::{PANIC_PREFIXES, Race, java};
+use crate::host::ansi::without_colours;
 
 /// Python prints a traceback at most this many lines after the words that say whose it is.
 const HEADER_LINES: u32 = 8;
@@ -196,7 +197,7 @@ pub(super) fn is_undefined(line: &str) -> bool {
     if !line.contains("runtime error: ") {
         return false;
     }
-    let line = super::without_colour(line);
+    let line = without_colours(line);
     let Some((before, _)) = line.split_once(": runtime error: ") else { return false };
 
     let is_number = |text: &str| text.parse::<u32>().is_ok();

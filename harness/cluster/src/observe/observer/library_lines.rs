@@ -10,8 +10,8 @@ use results::observers::Durability;
 use serde_json::{Value as Json, json};
 
 use super::{Observer, Pending};
+use crate::host::ansi::without_colours;
 use crate::observe::library::{self, Line, Membership, Reader, Replica, Says, Step};
-use crate::observe::state_text::without_colours;
 use crate::system::observer::Library;
 
 type Group = Option<String>;
