@@ -54,43 +54,13 @@ fn words(command: &str) -> Vec<String> {
         };
         text.replace_range(from..=from + length, "1");
     }
-    let mut taken = Vec::new();
-    for word in quoted_words(&text) {
-        if ENDS.contains(&word.as_str()) || word.starts_with(['>', '#']) {
-            break;
-        }
-        // A backtick, a semicolon or the end of a subshell terminates the command.
-        let is_last = word.contains(['`', ';']);
-        let word = word.split(['`', ';']).next().unwrap_or_default();
-        let is_quoted = word.contains(QUOTES);
-        let word = if is_quoted { word } else { word.trim_end_matches(')') };
-        taken.push(word.replace(QUOTES, ""));
-        if is_last {
-            break;
-        }
-    }
-    taken
-}
 
-const QUOTES: [char; 2] = ['"', '\''];
-
-/// Splits at unquoted spaces. Quotes are preserved.
-fn quoted_words(text: &str) -> Vec<String> {
-    let (mut words, mut word, mut quote) = (Vec::new(), String::new(), None);
-    for char in text.chars() {
-        match quote {
-            None if char.is_whitespace() => words.push(std::mem::take(&mut word)),
-            None if QUOTES.contains(&char) => quote = Some(char),
-            Some(open) if open == char => quote = None,
-            _ => {}
-        }
-        if quote.is_some() || !char.is_whitespace() {
-            word.push(char);
-        }
-    }
-    words.push(word);
-    words.retain(|word| !word.is_empty());
-    words
+    // A backtick or a semicolon terminates the command, as does the end of a subshell.
+    let command = text.split(['`', ';']).next().unwrap_or_default();
+    shlex::Shlex::new(command)
+        .take_while(|word| !ENDS.contains(&word.as_str()) && !word.starts_with('>'))
+        .map(|word| if word.contains('(') { word } else { word.trim_end_matches(')').to_owned() })
+        .collect()
 }
 
 #[test]
@@ -124,6 +94,6 @@ fn commands_are_found_in_scripts() {
     let soak = ["whitewater", "soak", "--shard", "1/1"].map(str::to_owned).to_vec();
     assert_eq!(commands(text), [soak, vec!["whitewater".to_owned(), "man".to_owned()]]);
     let text = "whitewater runs --where \"verdict = 'unknown'\"   # (with a remark)";
-    let runs = ["whitewater", "runs", "--where", "verdict = unknown"].map(str::to_owned).to_vec();
+    let runs = ["whitewater", "runs", "--where", "verdict = 'unknown'"].map(str::to_owned).to_vec();
     assert_eq!(commands(text), [runs]);
 }

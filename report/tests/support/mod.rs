@@ -27,9 +27,7 @@ fn program() -> Option<PathBuf> {
     if let Some(named) = std::env::var_os(VARIABLE) {
         return Some(named.into());
     }
-    let path = std::env::var_os("PATH")?;
-    let all = std::env::split_paths(&path).flat_map(|dir| NAMES.map(|name| dir.join(name)));
-    all.into_iter().find(|path| path.is_file())
+    NAMES.iter().find_map(|name| which::which(name).ok())
 }
 
 impl Browser {

@@ -77,8 +77,7 @@ fn locate(name: &str) -> Result<String, String> {
     if system.ends_with(".toml") || System::load(name).is_ok() {
         return Ok(name.to_owned());
     }
-    let found = search_path().into_iter().map(|it| it.join(name)).find(|it| is_program(it));
-    match (found.filter(|_| !name.contains('/')), path.metadata()) {
+    match (which::which(name).ok().filter(|_| !name.contains('/')), path.metadata()) {
         (Some(found), _) => Ok(found.display().to_string()),
         (_, Ok(file)) if file.is_dir() => Err(format!("{shown} is a directory")),
         (_, Ok(_)) => Err(format!(
@@ -115,24 +114,5 @@ pub fn words(text: &str) -> Result<Vec<String>, String> {
 }
 
 pub(super) fn split(text: &str) -> Result<Vec<String>, String> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
-    let mut chars = text.chars().peekable();
-    while let Some(char) = chars.next() {
-        if quote.is_none() && char.is_whitespace() {
-            words.extend(word.take());
-            continue;
-        }
-        let word = word.get_or_insert_default();
-        match (quote, char) {
-            (None, '\'' | '"') => quote = Some(char),
-            (Some(open), _) if open == char => quote = None,
-            (None, '\\') => word.push(chars.next().ok_or("it ends with a backslash")?),
-            (Some('"'), '\\') => {
-                word.push(chars.next_if(|it| "\"\\$`".contains(*it)).unwrap_or(char))
-            }
-            _ => word.push(char),
-        }
-    }
-    words.extend(word);
-    quote.map_or(Ok(words), |open| Err(format!("the quote {open} is not closed")))
+    shlex::split(text).ok_or_else(|| "a quote is not closed, or it ends with a backslash".into())
 }

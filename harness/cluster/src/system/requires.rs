@@ -63,6 +63,8 @@ impl System {
         if name.contains('/') {
             return Some(PathBuf::from(name)).filter(|path| path.exists());
         }
+
+        // Unlike `which`, execvp(3) does not expand `~`.
         let all = self.directories(places).into_iter().chain(search_path());
         all.map(|directory| directory.join(name)).find(|path| is_program(path))
     }
@@ -78,7 +80,7 @@ impl System {
         let program =
             self.command.first().filter(|it| is_eligible && self.requires.contains_key(*it))?;
 
-        let own = search_path().into_iter().map(|it| it.join(program)).find(|it| is_program(it))?;
+        let own = which::which(program).ok()?;
         let usual = self.find_program(program, &Places::default())?;
         (own.canonicalize().ok()? != usual.canonicalize().ok()?).then(|| own.display().to_string())
     }

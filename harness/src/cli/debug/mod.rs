@@ -297,15 +297,10 @@ fn check(arguments: &Arguments) -> Result<(), UsageError> {
             return Err(usage(format!("{flag} must name a regular file in an existing directory")));
         }
     }
-    if (arguments.uses_gdb() || arguments.core.is_some()) && !has_gdb() {
+    if (arguments.uses_gdb() || arguments.core.is_some()) && which::which("gdb").is_err() {
         return Err(usage("gdb is not in PATH: install it, or use --pid with another debugger"));
     }
     Ok(())
-}
-
-fn has_gdb() -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|dir| dir.join("gdb").is_file())
 }
 
 fn node_index(
