@@ -130,8 +130,7 @@ impl Connection {
     /// Prints a line on gdb's console, while the inferior runs. gdbstub sends `O` packets only for
     /// monitor commands.
     pub(super) fn say(&mut self, line: &str) {
-        let hex: String = line.bytes().chain(*b"\n").map(|it| format!("{it:02x}")).collect();
-        self.send(&format!("O{hex}"));
+        self.send(&format!("O{}", hex::encode(format!("{line}\n"))));
     }
 
     fn send(&mut self, packet: &str) {

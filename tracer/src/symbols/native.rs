@@ -137,14 +137,7 @@ fn debug_file(elf: &Elf<'_>, path: &Path) -> Option<File> {
 /// The places of a debug file, in the file system whose root is this ancestor of `path`.
 fn debug_paths(elf: &Elf<'_>, path: &Path, root: &Path) -> Vec<PathBuf> {
     let (global, directory) = (root.join("usr/lib/debug"), path.parent().unwrap_or(root));
-    let id: String = elf
-        .build_id()
-        .ok()
-        .flatten()
-        .unwrap_or_default()
-        .iter()
-        .map(|it| format!("{it:02x}"))
-        .collect();
+    let id = hex::encode(elf.build_id().ok().flatten().unwrap_or_default());
     let mut paths = Vec::from_iter(
         id.split_at_checked(2)
             .map(|(head, tail)| global.join(format!(".build-id/{head}/{tail}.debug"))),

@@ -101,14 +101,11 @@ fn nonce(sender: &Key, counter: u64) -> XNonce {
 }
 
 fn hex(bytes: &[u8]) -> Json {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    String::from_iter(digits.filter_map(|digit| char::from_digit(digit.into(), 16))).into()
+    hex::encode(bytes).into()
 }
 
 fn bytes(hex: &Json) -> Option<Vec<u8>> {
-    let (pairs, []) = hex.as_str()?.as_bytes().as_chunks::<2>() else { return None };
-    let digit = |digit: u8| char::from(digit).to_digit(16);
-    pairs.iter().map(|&[high, low]| Some((digit(high)? * 16 + digit(low)?) as u8)).collect()
+    hex::decode(hex.as_str()?).ok()
 }
 
 fn key_of(hex: &Json) -> Option<Key> {

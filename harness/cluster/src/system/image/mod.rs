@@ -81,7 +81,7 @@ pub fn open(reference: &str, cache: &Path) -> Result<Image, String> {
 }
 
 fn hex(hasher: Sha256) -> String {
-    hasher.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(hasher.finalize())
 }
 
 fn sha256(bytes: impl AsRef<[u8]>) -> String {
