@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use judge::Options;
 use results::exit_code::{UNKNOWN, VALID, VIOLATION};
 use results::{Check, Overall, RunDir};
+use walkdir::{DirEntry, WalkDir};
 use workloads::random::Stream;
 
 use crate::scene::{Scene, check, read_json};
@@ -14,13 +15,9 @@ const STATE_LINES: &str = "env.STATE_LINES = '1'\nobserver.state_lines = true";
 
 /// The files of a run, without the nodes' own.
 fn files(folder: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(folder).unwrap().map(Result::unwrap);
-    let below = |entry: std::fs::DirEntry| match entry.file_type().unwrap() {
-        kind if kind.is_file() => vec![entry.path()],
-        kind if kind.is_dir() && entry.file_name() != "data" => files(&entry.path()),
-        _ => Vec::new(),
-    };
-    entries.flat_map(below).collect()
+    let entries = WalkDir::new(folder).into_iter().filter_entry(|it| it.file_name() != "data");
+    let files = entries.map(Result::unwrap).filter(|it| it.file_type().is_file());
+    files.map(DirEntry::into_path).collect()
 }
 
 /// The file emptied, cut off within and after a line, and with a line whose syntax is broken.

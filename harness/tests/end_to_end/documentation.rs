@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use regex_lite::Regex;
 use results::exit_code::{VALID, VIOLATION};
+use walkdir::{DirEntry, WalkDir};
 
 use crate::scene::Scene;
 
@@ -17,18 +18,16 @@ fn root() -> PathBuf {
 
 /// The text files below `folder`, with their content. Of hidden directories, only CI's are read.
 fn text_files(folder: &Path) -> Vec<(PathBuf, String)> {
-    let mut files = Vec::new();
-    for entry in std::fs::read_dir(folder).unwrap().map(Result::unwrap) {
-        let (path, kind) = (entry.path(), entry.file_type().unwrap());
-        let name = entry.file_name().to_string_lossy().into_owned();
+    let is_skipped = |entry: &DirEntry| {
+        let name = entry.file_name().to_string_lossy();
         let is_hidden = name.starts_with('.') && name != ".ci" && name != ".github";
-        if kind.is_file() {
-            files.extend(std::fs::read_to_string(&path).ok().map(|text| (path, text)));
-        } else if kind.is_dir() && !is_hidden && !GENERATED.contains(&name.as_str()) {
-            files.extend(text_files(&path));
-        }
-    }
+        entry.file_type().is_dir() && (is_hidden || GENERATED.contains(&&*name))
+    };
+    let entries = WalkDir::new(folder).min_depth(1).into_iter().filter_entry(|it| !is_skipped(it));
+    let files = entries.map(Result::unwrap).filter(|it| it.file_type().is_file());
     files
+        .flat_map(|it| std::fs::read_to_string(it.path()).map(|text| (it.into_path(), text)))
+        .collect()
 }
 
 fn is_markdown(path: &Path) -> bool {

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use regex_lite::Regex;
 use serde_json::Value as Json;
+use walkdir::{DirEntry, WalkDir};
 
 /// Each crate, and the crates that it may depend on; docs/internals/architecture.md says why.
 const DEPENDENCIES: &[(&str, &str)] = &[
@@ -122,28 +123,26 @@ fn the_program_uses_its_dependencies_with_the_features_that_tests_use() {
 /// All Rust sources of the workspace, as paths relative to its root.
 fn sources() -> Vec<String> {
     let root = root();
-    let mut folders: Vec<PathBuf> = packages()
+    let folders: Vec<PathBuf> = packages()
         .iter()
         .map(|package| {
             let manifest = Path::new(package["manifest_path"].as_str().unwrap());
             manifest.parent().unwrap().to_owned()
         })
         .collect();
-    let mut found = BTreeSet::new();
-    while let Some(folder) = folders.pop() {
-        for entry in std::fs::read_dir(&folder).unwrap().map(Result::unwrap) {
-            let path = entry.path();
-            let name = entry.file_name().to_string_lossy().into_owned();
-            if path.is_dir() {
-                // Skip build output and downloads.
-                if name != "target" && name != "peers" && !name.starts_with('.') {
-                    folders.push(path);
-                }
-            } else if name.ends_with(".rs") {
-                found.insert(path.strip_prefix(&root).unwrap().display().to_string());
-            }
-        }
-    }
+
+    // Skip build output and downloads.
+    let is_skipped = |entry: &DirEntry| {
+        let name = entry.file_name().to_string_lossy();
+        name == "target" || name == "peers" || name.starts_with('.')
+    };
+    let walk = |it| WalkDir::new(it).min_depth(1).into_iter().filter_entry(|it| !is_skipped(it));
+    let found: BTreeSet<String> = folders
+        .iter()
+        .flat_map(walk)
+        .map(|it| it.unwrap().path().strip_prefix(&root).unwrap().display().to_string())
+        .filter(|it| it.ends_with(".rs"))
+        .collect();
     assert!(found.len() > 50, "the sources were not found: {found:?}");
     found.into_iter().collect()
 }

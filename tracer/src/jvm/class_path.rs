@@ -1,10 +1,11 @@
 //! Reads the class files of jars and directories.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Cursor, Read, Seek};
 use std::path::{Path, PathBuf};
 
+use walkdir::{DirEntry, WalkDir};
 use zip::ZipArchive;
 use zip::read::ZipFile;
 
@@ -93,24 +94,21 @@ pub(super) fn read_directory(root: &Path, wants: &dyn Fn(&str) -> bool) -> io::R
 
 /// The relative paths of all but directories. Links to directories are not followed.
 fn files_below(root: &Path) -> io::Result<Vec<PathBuf>> {
-    let (mut files, mut directories, mut count) = (Vec::new(), vec![PathBuf::new()], 0);
+    let is_kernels = |it: &DirEntry| {
+        let has_name = ["dev", "proc", "sys"].iter().any(|name| it.file_name() == *name);
+        it.depth() == 1 && has_name && it.file_type().is_dir() && root.join("proc/self").exists()
+    };
+    let entries = WalkDir::new(root).min_depth(1).into_iter().filter_entry(|it| !is_kernels(it));
 
-    while let Some(directory) = directories.pop() {
-        for entry in fs::read_dir(root.join(&directory)).into_iter().flatten().flatten() {
-            let path = directory.join(entry.file_name());
-            let is_kernels = ["dev", "proc", "sys"].iter().any(|it| path.as_os_str() == *it);
-            match entry.file_type()?.is_dir() {
-                true if is_kernels && root.join("proc/self").exists() => {}
-                true => directories.push(path),
-                false => files.push(path),
-            }
-
-            count += 1;
-            if count > DIRECTORY_ENTRIES_MAX {
-                return Err(io::Error::other(format!(
-                    "it has more than {DIRECTORY_ENTRIES_MAX} files"
-                )));
-            }
+    let mut files = Vec::new();
+    for (count, entry) in entries.flatten().enumerate() {
+        if count >= DIRECTORY_ENTRIES_MAX {
+            return Err(io::Error::other(format!(
+                "it has more than {DIRECTORY_ENTRIES_MAX} files"
+            )));
+        }
+        if !entry.file_type().is_dir() {
+            files.extend(entry.path().strip_prefix(root).map(Path::to_owned));
         }
     }
     files.sort();

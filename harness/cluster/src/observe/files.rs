@@ -11,23 +11,19 @@ use std::path::{Path, PathBuf};
 
 use nix::errno::Errno;
 use nix::unistd::{Whence, lseek};
+use walkdir::WalkDir;
 
 use super::limits;
 
 /// The regular files below `root`, relative to it and sorted.
 pub fn list(root: &Path) -> io::Result<Vec<PathBuf>> {
-    let (mut files, mut dirs) = (Vec::new(), vec![PathBuf::new()]);
-    while let Some(dir) = dirs.pop() {
-        for entry in std::fs::read_dir(root.join(&dir))? {
-            let entry = entry?;
-            match entry.file_type()? {
-                kind if kind.is_dir() => dirs.push(dir.join(entry.file_name())),
-                kind if kind.is_file() => files.push(dir.join(entry.file_name())),
-                _ => {}
-            }
+    let mut files = Vec::new();
+    for entry in WalkDir::new(root).min_depth(1).sort_by_file_name() {
+        let entry = entry?;
+        if entry.file_type().is_file() {
+            files.extend(entry.path().strip_prefix(root).map(Path::to_owned));
         }
     }
-    files.sort();
     Ok(files)
 }
 

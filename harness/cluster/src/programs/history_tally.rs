@@ -8,6 +8,7 @@ use std::path::Path;
 
 use checker::history::{Event, EventKind};
 use results::history::HistoryReader;
+use walkdir::WalkDir;
 
 use crate::manifest::{Outcomes, WRITING_TXN};
 
@@ -20,15 +21,14 @@ const DEPTH_MAX: usize = 8;
 /// read up to its first parse error, which the judge reports.
 pub fn of(path: &Path) -> BTreeMap<String, Outcomes> {
     let mut kinds = BTreeMap::new();
-    add(path, 0, &mut kinds);
+    let entries = WalkDir::new(path).follow_links(true).max_depth(DEPTH_MAX).into_iter().flatten();
+    for file in entries.filter(|it| it.file_type().is_file()) {
+        add(file.path(), &mut kinds);
+    }
     kinds
 }
 
-fn add(path: &Path, depth: usize, kinds: &mut BTreeMap<String, Outcomes>) {
-    if !path.is_file() {
-        let entries = path.read_dir().into_iter().flatten().flatten().filter(|_| depth < DEPTH_MAX);
-        return entries.for_each(|entry| add(&entry.path(), depth + 1, kinds));
-    }
+fn add(path: &Path, kinds: &mut BTreeMap<String, Outcomes>) {
     for event in HistoryReader::open(path).into_iter().flatten().map_while(Result::ok) {
         let kind = kind(&event);
         if kinds.len() >= KINDS_MAX && !kinds.contains_key(kind) {

@@ -14,6 +14,7 @@ use cluster::system::image::{self, Node, Tree, children};
 use cluster::system::{Unpacked, originals};
 use nix::sys::stat::futimens;
 use nix::sys::time::TimeSpec;
+use walkdir::WalkDir;
 
 use super::{TOP, content_name};
 use crate::run::inputs;
@@ -69,8 +70,9 @@ fn open_archive(path: &Path) -> Result<PathBuf> {
         image::apply(tree, File::open(path)?)?;
 
         // Commands write into the run directory, and must not follow a link out of it.
-        for path in descendants(&tree.root) {
-            let (file, name) = (path.symlink_metadata()?, path.strip_prefix(&tree.root)?);
+        for entry in WalkDir::new(&tree.root) {
+            let entry = entry?;
+            let (file, name) = (entry.file_type(), entry.path().strip_prefix(&tree.root)?);
             ensure!(
                 file.is_dir() || file.is_file(),
                 "{name:?} is neither a regular file nor a directory"
@@ -188,18 +190,7 @@ fn publish(digest: &str, fill: impl FnOnce(&mut Tree) -> Result<()>) -> Result<P
 }
 
 fn write_index(folder: &Path) -> Result<()> {
-    let paths = descendants(folder);
-    let names = paths.iter().filter_map(|it| it.strip_prefix(folder).ok()?.to_str());
+    let entries = Vec::from_iter(WalkDir::new(folder).min_depth(1).into_iter().flatten());
+    let names = entries.iter().filter_map(|it| it.path().strip_prefix(folder).ok()?.to_str());
     Ok(fs::write(folder.join(Unpacked::INDEX), Vec::from_iter(names).join("\0"))?)
-}
-
-/// Everything below a directory. Symbolic links are not followed.
-fn descendants(root: &Path) -> Vec<PathBuf> {
-    let (mut all, mut pending) = (Vec::new(), vec![root.to_owned()]);
-    while let Some(directory) = pending.pop() {
-        let found = children(&directory).unwrap_or_default();
-        pending.extend(found.iter().filter(|it| !it.is_symlink() && it.is_dir()).cloned());
-        all.extend(found);
-    }
-    all
 }

@@ -15,6 +15,7 @@ use cluster::manifest::{Entry, Listing, Manifest};
 use cluster::programs::runner;
 use cluster::system::image::children;
 use results::RunDir;
+use walkdir::WalkDir;
 
 use super::{CONTENTS, TOP, content_name, contents_of};
 use crate::run::inputs;
@@ -78,8 +79,8 @@ pub fn archive(run: &RunDir, out: &mut dyn Write) -> Result<Listing> {
     let secrets = BTreeSet::from_iter(
         listing.omitted().filter_map(|(path, _)| Some(path.file_name()?.to_owned())),
     );
-    let mut pending = Vec::from_iter(children(run.path())?);
-    while let Some(path) = pending.pop() {
+    for entry in WalkDir::new(run.path()).min_depth(1).sort_by_file_name() {
+        let path = entry?.into_path();
         let (name, file) = (path.strip_prefix(run.path())?, path.symlink_metadata()?);
         let last =
             PathBuf::from(name.to_string_lossy().rsplit(['/', '%']).next().unwrap_or_default());
@@ -91,9 +92,7 @@ pub fn archive(run: &RunDir, out: &mut dyn Write) -> Result<Listing> {
                 && (looks_secret(&path) || secrets.contains(last.as_os_str()))
         };
 
-        if file.is_dir() {
-            pending.extend(children(&path).with_context(|| format!("cannot read {path:?}"))?);
-        } else if !file.is_file() || is_spec(name) || !is_record {
+        if !file.is_file() || is_spec(name) || !is_record {
             continue;
         } else if may_be_secret() {
             listing.files.insert(path, Entry::Omitted(SECRET_OUTPUT.into()));

@@ -9,13 +9,14 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
 use cluster::observe::library::{Reader, Says, recognise};
+use walkdir::{DirEntry, WalkDir};
 
 use super::recording::{Recording, Seconds, time_of_day};
 
 /// The part of a log that is read, the longest line, and the depth of a node's directory.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 const LINE_BYTES_MAX: u64 = 16 << 10;
-const DEPTH_MAX: u32 = 4;
+const DEPTH_MAX: usize = 4;
 
 const DAY: Seconds = 86_400.0;
 /// Time zones differ by multiples of this.
@@ -38,7 +39,7 @@ pub fn wins(history: &Path, recording: &Recording) -> Vec<Win> {
     for directory in entries(&history.with_file_name(".")) {
         let is_named = |node: &&String| directory.file_name() == Some(node.as_ref());
         let Some(node) = recording.logged_nodes.iter().find(is_named) else { continue };
-        for file in files(&directory, DEPTH_MAX) {
+        for file in files(&directory) {
             read(&file, |time, group| {
                 groups.insert(group);
                 let at = (time - began + SETUP_MAX).rem_euclid(DAY) - SETUP_MAX;
@@ -62,14 +63,9 @@ fn entries(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
 }
 
 /// The regular files below a path. Symbolic links are not followed.
-fn files(path: &Path, depth: u32) -> Vec<PathBuf> {
-    match fs::symlink_metadata(path) {
-        Ok(it) if it.is_file() => vec![path.to_owned()],
-        Ok(it) if it.is_dir() && depth > 0 => {
-            entries(path).flat_map(|entry| files(&entry, depth - 1)).collect()
-        }
-        _ => Vec::new(),
-    }
+fn files(path: &Path) -> impl Iterator<Item = PathBuf> {
+    let entries = WalkDir::new(path).follow_root_links(false).max_depth(DEPTH_MAX).into_iter();
+    entries.flatten().filter(|it| it.file_type().is_file()).map(DirEntry::into_path)
 }
 
 /// Reports the time of day and the group of each line in which a node takes the lead.

@@ -11,6 +11,7 @@ use cluster::secrets::seen;
 use judge::triage::known::Known;
 use results::Overall;
 use rustc_hash::{FxHashMap, FxHasher};
+use walkdir::WalkDir;
 
 use super::plan::{Plan, Shard};
 use super::reports::Reported;
@@ -41,8 +42,7 @@ pub fn find(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
     let mut all = Vec::new();
     for path in paths {
         let before = all.len();
-        search(path, DEPTH_MAX, &mut all)
-            .map_err(|error| format!("{}: {error}", results::shown(path)))?;
+        search(path, &mut all).map_err(|error| format!("{}: {error}", results::shown(path)))?;
         if all.len() == before {
             return Err(format!("{}: there is no soak (no plan.json)", results::shown(path)));
         }
@@ -52,19 +52,14 @@ pub fn find(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
     Ok(all)
 }
 
-fn search(path: &Path, depth: usize, found: &mut Vec<PathBuf>) -> std::io::Result<()> {
-    if path.join("plan.json").is_file() {
-        found.push(path.canonicalize()?);
-        return Ok(());
-    }
-    if depth == 0 {
-        return Ok(());
-    }
-    for entry in std::fs::read_dir(path)? {
-        let entry = entry?;
+fn search(path: &Path, found: &mut Vec<PathBuf>) -> std::io::Result<()> {
+    let mut entries = WalkDir::new(path).max_depth(DEPTH_MAX).into_iter();
+    while let Some(entry) = entries.next().transpose()? {
         // Symlinks such as `latest` are skipped: their targets are found anyway.
-        if entry.file_type()?.is_dir() {
-            search(&entry.path(), depth - 1, found)?;
+        let is_entered = entry.depth() == 0 || entry.file_type().is_dir();
+        if is_entered && entry.path().join("plan.json").is_file() {
+            found.push(entry.path().canonicalize()?);
+            entries.skip_current_dir();
         }
     }
     Ok(())

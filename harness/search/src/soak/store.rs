@@ -36,6 +36,7 @@ use results::code_coverage::CodeCoverage;
 use results::coverage::Coverage;
 use results::run_dir::link_latest;
 use results::{Error, Overall, RunDir, RunId, RunVerdict, compressed};
+use walkdir::WalkDir;
 
 use super::criteria::Criteria;
 use super::plan::Plan;
@@ -684,12 +685,8 @@ fn compress_traces(run: &RunDir) {
 
 /// Bytes of a file, or of all files below a directory.
 fn size_of(path: &Path) -> u64 {
-    let Ok(about) = fs::symlink_metadata(path) else { return 0 };
-    if !about.is_dir() {
-        return about.len();
-    }
-    let entries = fs::read_dir(path).into_iter().flatten().filter_map(Result::ok);
-    entries.map(|entry| size_of(&entry.path())).sum()
+    let entries = WalkDir::new(path).follow_root_links(false).into_iter().flatten();
+    entries.flat_map(|it| it.metadata()).filter(|it| !it.is_dir()).map(|it| it.len()).sum()
 }
 
 #[cfg(test)]

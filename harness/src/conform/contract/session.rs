@@ -6,7 +6,6 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::path::Path;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::{Duration, Instant};
 
@@ -19,6 +18,7 @@ use protocol::NodeId;
 use results::scenario::Mode;
 use results::{RunDir, Settings};
 use serde_json::{Value as Json, json};
+use walkdir::WalkDir;
 
 use super::Subject;
 use super::subject::patience;
@@ -295,18 +295,11 @@ impl Session {
 
     /// The digests of the files in the data directory that are not empty.
     pub fn data(&self) -> Vec<String> {
-        fn walk(path: &Path) -> Vec<String> {
-            match (std::fs::symlink_metadata(path), std::fs::read_dir(path)) {
-                (Ok(it), Ok(entries)) if it.is_dir() => {
-                    entries.flatten().flat_map(|it| walk(&it.path())).collect()
-                }
-                (Ok(it), _) if it.is_file() && it.len() > 0 => {
-                    results::manifest::file_digest(path).into_iter().collect()
-                }
-                _ => Vec::new(),
-            }
-        }
-        let mut digests = walk(&self.launcher.run_dir.node_data(&self.node));
+        let entries =
+            WalkDir::new(self.launcher.run_dir.node_data(&self.node)).into_iter().flatten();
+        let files = entries.filter(|it| it.metadata().is_ok_and(|it| it.is_file() && it.len() > 0));
+        let mut digests =
+            Vec::from_iter(files.flat_map(|it| results::manifest::file_digest(it.path())));
         digests.sort();
         digests
     }

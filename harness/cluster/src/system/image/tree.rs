@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use nix::sys::stat::{UtimensatFlags::NoFollowSymlink, utimensat};
 use nix::sys::time::TimeSpec;
+use walkdir::WalkDir;
 
 /// Limits on the sum of all layers, uncompressed.
 const BYTES_MAX: u64 = 16 << 30;
@@ -145,10 +146,11 @@ impl Tree {
 
     /// Call this last, because creating a file changes the mtime of its directory.
     pub fn set_directory_times(&self, path: &Path) -> Result<()> {
-        for child in children(path)?.iter().filter(|it| is_directory(it)) {
-            self.set_directory_times(child)?;
+        for entry in WalkDir::new(path).into_iter().filter_entry(|it| it.file_type().is_dir()) {
+            let directory = entry?.into_path();
+            touch(&directory, self.directory_times.get(&directory).copied().unwrap_or(0))?;
         }
-        touch(path, self.directory_times.get(path).copied().unwrap_or(0))
+        Ok(())
     }
 }
 

@@ -12,6 +12,7 @@ use cluster::host::supervisor::container::READY;
 use cluster::programs::runner;
 use protocol::NodeId;
 use results::RunDir;
+use walkdir::WalkDir;
 
 /// Data directories larger than this, in bytes, are not kept with the run.
 const DATA_KEPT_BYTES_MAX: u64 = 4 << 20;
@@ -60,13 +61,12 @@ fn size_of_tree(dir: &Path) -> u64 {
 /// A file cannot be copied, or exceeds what is left.
 pub fn copy_tree(from: &Path, to: &Path, left: &mut u64) -> std::io::Result<()> {
     std::fs::create_dir_all(to)?;
-    for entry in std::fs::read_dir(from)? {
+    for entry in WalkDir::new(from).min_depth(1) {
         let entry = entry?;
-        let target = to.join(entry.file_name());
-        let kind = entry.file_type()?;
-        if kind.is_dir() {
-            copy_tree(&entry.path(), &target, left)?;
-        } else if kind.is_file() {
+        let target = to.join(entry.path().strip_prefix(from).map_err(std::io::Error::other)?);
+        if entry.file_type().is_dir() {
+            std::fs::create_dir_all(target)?;
+        } else if entry.file_type().is_file() {
             let length = entry.metadata()?.len();
             *left = left.checked_sub(length).ok_or_else(|| {
                 std::io::Error::other(format!("it is larger than {} bytes", DATA_KEPT_BYTES_MAX))

@@ -28,6 +28,7 @@ use results::{Error, RunDir};
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TryRecvError;
+use walkdir::{DirEntry, WalkDir};
 use workloads::Outcome;
 
 use super::marker::Marker;
@@ -511,7 +512,7 @@ impl Recorder {
         }
         if last {
             let of_commands = regular_files(run.path().join(DIRECTORY).join(HISTORY));
-            let finished = of_commands.into_iter().chain([run.messages()]);
+            let finished = of_commands.chain([run.messages()]);
             lengths.extend(finished.filter_map(|path| length(path).ok()));
         }
         self.traces.retain(|_, has_ended| !*has_ended);
@@ -612,16 +613,10 @@ fn record_of(message: &MessageRecord) -> message_log::MessageRecord {
 }
 
 /// The files at or below a path. A checkpoint can name only those with UTF-8 names.
-fn regular_files(path: PathBuf) -> Vec<PathBuf> {
-    match path.symlink_metadata() {
-        Ok(found) if found.is_file() => vec![path],
-        Ok(found) if found.is_dir() => {
-            let entries = std::fs::read_dir(path).into_iter().flatten().map_while(Result::ok);
-            let named = entries.filter(|entry| entry.file_name().to_str().is_some());
-            named.flat_map(|entry| regular_files(entry.path())).collect()
-        }
-        _ => Vec::new(),
-    }
+fn regular_files(path: PathBuf) -> impl Iterator<Item = PathBuf> {
+    let entries = WalkDir::new(path).follow_root_links(false).into_iter();
+    let named = entries.filter_entry(|it| it.file_name().to_str().is_some()).flatten();
+    named.filter(|it| it.file_type().is_file()).map(DirEntry::into_path)
 }
 
 #[cfg(test)]
