@@ -19,7 +19,7 @@ use super::log::{self, Log};
 use super::order::{self, Deadlines};
 use super::replay::Replay;
 use super::request::{Call, Key, Requests, Watch};
-use super::{Guarantee, Judgement, Mistake, Stop, Violation};
+use super::{Judgement, Mistake, Stop, Violation};
 use super::{cut, decode, overwritten, past, unexplained, watch};
 use crate::budget::{Account, Budget, Exhausted, Meter};
 use crate::history::Operation;
@@ -280,19 +280,10 @@ impl Examination<'_> {
 
         if violation.is(Mistake::UnexplainedRevision) {
             unexplained::describe(&mut violation, &log, self.operations);
-            violation.alternatives.extend(self.broken_without_watches(scope, meter));
         }
         let next_put =
             violation.key.as_ref().map_or(i64::MAX, |it| log.next_put(it, violation.revision));
         Ok(Some(Replayed { violation, next_put }))
-    }
-
-    /// The guarantee that the replies break if the writers are guessed without the watches.
-    fn broken_without_watches(&self, scope: &Scope, meter: &mut Meter<'_>) -> Option<Guarantee> {
-        let log = self.log(&[], scope, meter).ok()?;
-        let screened = Replay::new(&log, meter).ok()?.screen(scope.window, meter);
-        let Err(Stop::Violation(violation)) = screened else { return None };
-        Some(violation.alternatives.first().copied().unwrap_or(violation.guarantee))
     }
 
     fn log<'l>(

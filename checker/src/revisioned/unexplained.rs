@@ -13,13 +13,8 @@ use crate::value::Value;
 const LISTED_MAX: usize = 3;
 
 /// The bare violation, which [`describe`] completes. A search meets many and reports one at most.
-/// `alternative` is the guarantee that the likeliest writer would break.
-pub(super) fn at(gap: &Slot<'_>, alternative: Option<Guarantee>) -> Violation {
-    let violation = Guarantee::RevisionOrder.broken(gap.revision, "");
-    Violation {
-        alternatives: Vec::from_iter(alternative),
-        ..violation.through(Mistake::UnexplainedRevision)
-    }
+pub(super) fn at(gap: &Slot<'_>) -> Violation {
+    Guarantee::RevisionOrder.broken(gap.revision, "").through(Mistake::UnexplainedRevision)
 }
 
 /// Blames the observer of a put that the gap does not contain.
@@ -74,11 +69,10 @@ pub(super) fn describe(violation: &mut Violation, log: &Log<'_>, operations: &[O
     }
 
     if let Some((observed, observer)) = gap.puts.first_key_value() {
-        let Violation { guarantee, key, why, .. } = put(log, gap, *observed, *observer);
+        let Violation { key, why, .. } = put(log, gap, *observed, *observer);
         clauses.push(format!("{} {why}", named(*observer)));
         observers.push(*observer);
         violation.key = key;
-        violation.alternatives.push(guarantee);
     }
     let requests = listed(returned.iter().map(|it| named(it.operation)), "no request");
     clauses.push(format!("{requests} returned this revision"));

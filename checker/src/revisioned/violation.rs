@@ -25,9 +25,6 @@ pub struct Violation {
     /// The line of the history with the faulty request's reply, or with the first sign of the faulty
     /// revision.
     pub line: u64,
-    /// For a revision that no request explains: the guarantees that are broken instead if one
-    /// guesses its writer.
-    pub alternatives: Vec<Guarantee>,
     pub(super) mistake: Option<Mistake>,
     /// The highest revision that the evidence relies on.
     pub(super) reached: i64,
@@ -144,7 +141,6 @@ impl Guarantee {
             operations: Vec::new(),
             observers: Vec::new(),
             line: 0,
-            alternatives: Vec::new(),
             mistake: None,
             reached: revision,
             assumed: Vec::new(),

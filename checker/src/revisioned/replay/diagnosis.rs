@@ -172,10 +172,7 @@ impl<'a> Replay<'a> {
         let is_confirmed = is_replaced || was_accessed || gap.delivering() > 0;
         let denies_write = violation.is(Mistake::MissingKey) || violation.is(Mistake::WrongValue);
         if denies_write && !is_confirmed {
-            return Violation {
-                reached: violation.revision,
-                ..unexplained::at(gap, Some(violation.guarantee))
-            };
+            return Violation { reached: violation.revision, ..unexplained::at(gap) };
         }
 
         violation
@@ -208,12 +205,12 @@ impl<'a> Replay<'a> {
             return violation;
         }
 
-        let Violation { guarantee, revision, why, observers, .. } = violation;
+        let Violation { revision, why, observers, .. } = violation;
         Violation {
             why: format!("; assuming that a lease expired here, then at revision {revision} {why}"),
             operations: observers,
             reached: revision,
-            ..unexplained::at(gap, Some(guarantee))
+            ..unexplained::at(gap)
         }
     }
 }

@@ -135,7 +135,7 @@ impl<'a> Replay<'a> {
     }
 
     /// Runs the passes that take polynomial time. Returns whether the full search is needed.
-    pub fn screen(&mut self, window: usize, meter: &mut Meter<'_>) -> Result<bool, Stop> {
+    fn screen(&mut self, window: usize, meter: &mut Meter<'_>) -> Result<bool, Stop> {
         if self.log.is_complete && self.candidates.free.len() > window {
             let widened = self.approximate(Some(Widening::new(&self.candidates)), meter);
             if matches!(widened, Err(Stop::Violation(_)))
@@ -212,7 +212,7 @@ impl<'a> Replay<'a> {
             // Each gap needs a request of its own. Under any assignment, at least n candidate
             // requests must therefore have been invoked by the deadline of the n-th gap.
             if pending.next().is_none_or(|call| call.invoked > log.deadlines.of(slot.revision).0) {
-                return Err(unexplained::at(slot, None).into());
+                return Err(unexplained::at(slot).into());
             }
 
             if let [(only, cells)] = &fits[..] {
@@ -303,7 +303,7 @@ impl<'a> Replay<'a> {
 
             at = loop {
                 let Some(frame) = stack.last_mut() else {
-                    let mut violation = deepest.unwrap_or_else(|| unexplained::at(slot, None));
+                    let mut violation = deepest.unwrap_or_else(|| unexplained::at(slot));
                     violation.why +=
                         " (no other outcome of the indeterminate requests fits either)";
                     return Err(violation.into());
@@ -414,7 +414,7 @@ impl<'a> Replay<'a> {
     ) -> Result<Vec<Fit>, Stop> {
         let (deadline, _) = self.log.deadlines.of(gap.revision);
         let savepoint = self.savepoint();
-        let (mut fits, mut conflict) = (Vec::new(), None);
+        let mut fits = Vec::new();
 
         for class in classes {
             let next = self.candidates.classes[class].get(self.used[class]).copied();
@@ -423,27 +423,15 @@ impl<'a> Replay<'a> {
             for succeeded in [true, false].into_iter().take(branches) {
                 meter.step()?;
                 let choice = Choice { class, succeeded };
-                match self.fill(gap, choice) {
-                    Ok(true) => fits.push((choice, self.store.since(savepoint.0))),
-                    Ok(false) => {}
-                    Err(violation) => {
-                        // The likeliest writer is a call that returned the revision, or else the
-                        // one that passed the most checks of `fill`.
-                        let contradicts = |it: &&Watch| violation.observers.contains(&it.operation);
-                        let watch = gap.watches.iter().position(contradicts);
-                        let passed = watch.map_or(2 * gap.delivering(), |at| 2 * at + 1);
-                        let rank = (call.response.is_some(), passed);
-                        if conflict.as_ref().is_none_or(|(best, _)| rank >= *best) {
-                            conflict = Some((rank, violation.guarantee));
-                        }
-                    }
+                if matches!(self.fill(gap, choice), Ok(true)) {
+                    fits.push((choice, self.store.since(savepoint.0)));
                 }
                 self.rollback(savepoint);
             }
         }
 
         if fits.is_empty() {
-            return Err(unexplained::at(gap, conflict.map(|(_, guarantee)| guarantee)).into());
+            return Err(unexplained::at(gap).into());
         }
         Ok(fits)
     }

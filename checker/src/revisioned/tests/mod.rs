@@ -320,15 +320,11 @@ fn long_histories_with_many_indeterminate_requests_are_decided() {
 
 #[test]
 fn an_unexplained_revision_cites_its_observers_and_no_guessed_writer() {
-    let Violation { why, operations, line, alternatives, .. } = finding("nobody deleted the key");
+    let Violation { why, operations, line, .. } = finding("nobody deleted the key");
     let observed =
         r#"2 watches saw a delete of "lost"; the delete of line 6 returned this revision"#;
     assert!(why.ends_with(observed), "{why}");
     assert_eq!((operations, line), (vec![3, 5], 7));
-    assert_eq!(
-        Vec::from_iter(alternatives.iter().map(|it| it.name())),
-        ["watch-reliable", "read-at-revision"]
-    );
 }
 
 #[test]

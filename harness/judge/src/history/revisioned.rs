@@ -20,7 +20,6 @@ use super::findings::{self, Extent};
 use super::model::Model;
 use super::tally::Origin;
 use crate::finding::{Checked, Examined, Finding, Findings};
-use crate::signature::Signature;
 use crate::watch::{Ended, Watch};
 use crate::{CheckerChoice, HistoryJudged, HistoryRules, Init, JudgeError};
 
@@ -235,11 +234,7 @@ fn finding(
     evidence.key.clone_from(key);
     evidence.nodes = observers.into_iter().cloned().collect();
 
-    // Earlier versions guessed the writer of an unexplained revision, and named what that guess broke.
-    let aliases: BTreeSet<&str> =
-        violation.alternatives.iter().filter(|it| *it != guarantee).map(|it| it.name()).collect();
     Finding {
-        aliases: aliases.into_iter().map(|it| Signature::of_anomaly(NAME, it, None)).collect(),
         keys: key.iter().map(|key| Value::text(key).to_string()).collect(),
         onset_line: Some(violation.line),
         ..Finding::of_anomaly(NAME, reason, evidence)
