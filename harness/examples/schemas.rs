@@ -18,7 +18,7 @@ use serde_json::{Value as Json, json};
 const ALIASES: [(&str, &str, &str); 4] = [
     ("CommandLines", "local_read", "local-read"),
     ("Failure", "may_violate", "checks"),
-    ("KnownBug", "checks", "may_violate"),
+    ("KnownBug", "may_violate", "checks"),
     ("Topology", "tree2", "tree"),
 ];
 

@@ -6,6 +6,7 @@
 mod breach;
 mod hangs;
 mod host;
+mod migrate;
 mod quorum;
 mod rejections;
 mod service;
@@ -161,13 +162,8 @@ pub struct Internal {
     /// Present if the nodes were not ready in time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unready: Option<Unready>,
-    /// In runs without `service`: whether a node sent data to the commands under faults.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub nodes_replied: Option<bool>,
-    /// Evidence of whether the nodes served. Absent in old runs, which are judged by the rules of
-    /// the version that recorded them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub service: Option<Service>,
+    /// Evidence of whether the nodes served.
+    pub service: Service,
     /// Whether the history has events of [`results::history::LATE_PROCESS`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_late_replies: bool,
@@ -301,7 +297,7 @@ impl Manifest {
     /// As for [`RunManifest::read`].
     pub fn read(path: &Path) -> Result<Manifest, Error> {
         let mut public = RunManifest::read(path)?;
-        migrate_forbidden_errors(&mut public.unknown);
+        migrate::migrate(&mut public);
         let internal =
             Internal::deserialize(std::mem::take(&mut public.unknown)).map_err(|error| {
                 let source = std::io::Error::other(format!("not a run file: {error}"));
@@ -320,18 +316,6 @@ impl Manifest {
         all.unknown = unknown;
         all.write(path)
     }
-}
-
-/// Version 0.1.4 stored which of two errors of a JVM the system file did not allow.
-fn migrate_forbidden_errors(fields: &mut Map<String, Json>) {
-    if !fields.contains_key("examines_jvms") || fields.contains_key("allow_uncaught") {
-        return;
-    }
-    let forbidden = fields.remove("forbidden_errors").unwrap_or_default();
-    let is_forbidden =
-        |name: &str| forbidden.as_array().is_some_and(|it| it.contains(&name.into()));
-    let allowed = ["AssertionError", "OutOfMemoryError"].into_iter().filter(|it| !is_forbidden(it));
-    fields.insert("allow_uncaught".to_owned(), allowed.collect());
 }
 
 impl Deref for Manifest {
@@ -451,8 +435,7 @@ pub struct CommandResults {
     /// The number of driver invocations that received data from a node before the last heal, and
     /// then succeeded or were stopped by the harness.
     pub worked: u64,
-    /// The latest time at which an invocation counted in `worked` received data. In runs without
-    /// [`Service`], the time at which the last driver ended.
+    /// The latest time at which an invocation counted in `worked` received data.
     pub worked_until: u64,
     /// The invocations that exited with 0, although no node served them.
     #[serde(default)]

@@ -9,7 +9,6 @@ use std::collections::BTreeSet;
 use results::{Check, CheckVerdict, RunVerdict};
 use serde_json::Value as Json;
 
-use super::compat;
 use super::finding::{Examined, Finding, Findings};
 use super::signature::Signature;
 use super::{LOG_ALARMS, UNEXPECTED_EXIT};
@@ -24,15 +23,25 @@ fn violated(verdict: &RunVerdict) -> impl Iterator<Item = &Check> {
     verdict.checks.iter().filter(|check| check.verdict == CheckVerdict::Violation)
 }
 
+/// A check without records of its findings counts as one, which is named after the check.
 fn of_check(check: &Check) -> Findings {
-    Findings::of(check).unwrap_or_else(|| compat::findings::recover(check))
+    Findings::of(check).unwrap_or_else(|| {
+        let signature = Signature::new(&check.name, "");
+        let whole = Finding::of_json(&check.name, signature, "", check.evidence.clone());
+        let all = vec![Finding { check: check.clone(), ..whole }];
+        Findings { all, examined: extent(check) }
+    })
+}
+
+fn extent(check: &Check) -> Examined {
+    Examined::of(check)
+        .unwrap_or_else(|| Examined::Partial { rest: "the findings that were not recorded".into() })
 }
 
 /// How far the check of one of the verdict's findings examined.
 pub fn examined(verdict: &RunVerdict, finding: &Finding) -> Examined {
     let own = violated(verdict).filter(|it| it.name == finding.check.name);
-    let own = own.map(|it| Examined::of(it).unwrap_or_else(|| compat::findings::examined(it)));
-    own.fold(Examined::Whole, Examined::and)
+    own.map(extent).fold(Examined::Whole, Examined::and)
 }
 
 /// The first finding of each signature of each check, in the order of the checks.
@@ -123,7 +132,7 @@ fn exits(all: &[Finding]) -> Vec<Finding> {
 /// Whether another finding accounts for this one, in a run with these exits.
 fn is_consequence(verdict: &RunVerdict, finding: &Finding, exits: &[Finding]) -> bool {
     let Finding { signature, check, .. } = finding;
-    if check.is_implied() || compat::findings::follows_crash(finding, exits) {
+    if check.is_implied() {
         return true;
     }
 
@@ -202,20 +211,5 @@ mod tests {
         let verdicts =
             others.map(|it| RunVerdict::new("x", vec![it.alone(Examined::Whole).store()], vec![]));
         assert_eq!(verdicts.map(|it| recurs(&original, &it)), [true, false, false]);
-    }
-
-    #[test]
-    fn in_an_old_verdict_only_an_earlier_crash_explains_an_outage() {
-        let check = |name: &str, time| {
-            let found = Finding::of_json(name, name.into(), "", Json::Null);
-            Finding { onset_ns: Some(time), time_ns: Some(time), ..found }
-                .alone(Examined::Whole)
-                .store()
-        };
-
-        for (crashed_at, failures) in [(8, 1), (9, 2)] {
-            let checks = vec![check("availability", 8), check(UNEXPECTED_EXIT, crashed_at)];
-            assert_eq!(causes(&RunVerdict::new("x", checks, Vec::new())).len(), failures);
-        }
     }
 }

@@ -1,8 +1,7 @@
 //! The results of checks, and the findings of a violated one.
 //!
 //! They stay typed while a verdict is made. [`Checked::store`] gives the form of `verdict.json`, and
-//! [`Findings::of`] reads a stored verdict back without loss. Only the verdicts of earlier versions
-//! need `compat`, which recovers findings from sentences.
+//! [`Findings::of`] reads a stored verdict back without loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
@@ -23,8 +22,8 @@ pub const LISTED_MAX: usize = 250;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Finding {
     pub signature: Signature,
-    /// The signatures that earlier versions, or a run without the tracer, give it. Patterns match
-    /// them too. A signature that was only refined in parentheses needs none.
+    /// Its other signatures, such as the one that a run without the tracer gives it. Patterns match
+    /// them too.
     pub aliases: Vec<Signature>,
     /// Its keys or objects, each as JSON text.
     pub keys: BTreeSet<String>,
@@ -80,7 +79,7 @@ impl Finding {
         Finding::new(check, signature, reason, evidence)
     }
 
-    /// A finding whose evidence is JSON already, as in the verdict of an earlier version.
+    /// A finding whose evidence is JSON already.
     pub fn of_json(check: &str, signature: Signature, reason: &str, evidence: Json) -> Finding {
         let stored = Check::new(check, CheckVerdict::Violation, reason).with_evidence(evidence);
         Finding {
@@ -156,7 +155,7 @@ impl Finding {
         })
     }
 
-    /// Its check with all its evidence, as earlier versions stored it.
+    /// Its check with all its evidence, but without its [`FindingRecord`].
     pub fn unrecorded(self) -> Check {
         let mut check = self.check;
         check.add_evidence(|it| *it = self.evidence);
@@ -192,7 +191,7 @@ impl Finding {
     }
 }
 
-/// Scripts may read the released field `omitted`.
+/// Sets the field `omitted`, which scripts may read.
 fn store_omitted(check: &mut Check, omitted: Omitted) {
     match check.evidence.get_mut(0).and_then(Json::as_object_mut) {
         Some(record) => _ = record.insert("omitted".to_owned(), json!(omitted)),
@@ -219,7 +218,7 @@ impl Findings {
         self.violated().unwrap_or_else(|| otherwise.into())
     }
 
-    /// The findings of a stored check; `None` unless it is violated, and this version made it.
+    /// The findings of a stored check; `None` unless it is violated, and has their records.
     pub fn of(check: &Check) -> Option<Findings> {
         let examined = Examined::of(check).filter(|_| check.verdict == CheckVerdict::Violation)?;
         let all = check.findings().into_iter().map(Finding::read).collect::<Option<_>>()?;
@@ -362,7 +361,7 @@ mod tests {
     fn findings_survive_both_stored_forms() {
         for evidence in [json!({ "nodes": ["n2"], "custom": 1 }), json!([{ "node": "n2" }])] {
             let all = ["x: a", "x: b (c: d)"].map(|it| Finding {
-                aliases: vec!["x: old".into()],
+                aliases: vec!["x: untraced".into()],
                 onset_ns: Some(5),
                 ..Finding::of_json("x", it.into(), it, evidence.clone())
             });

@@ -12,7 +12,6 @@
 extern crate cluster;
 
 pub mod causes;
-pub mod compat;
 pub mod finding;
 pub mod history;
 pub mod inputs;
@@ -53,6 +52,7 @@ pub use run::progress::wait::{ELECTIONS_MIN, OP_TIMEOUTS_MIN};
 pub use run::regression::REGRESSION;
 pub use run::replicas::REPLICAS;
 pub use run::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
+pub use run::stored::{THRESHOLDS_STAT, stored_verdict};
 pub use run::suspicions::Suspicion;
 pub use run::traces::{keep_unchecked, unchecked_in, unchecked_text};
 pub use run::{EXCEPTIONS, OK_UNDER_FAULTS, run_dir};

@@ -86,6 +86,8 @@ pub struct Observed {
     pub observation: Observation,
     /// The signatures that no known failure accepts.
     pub rejected: BTreeSet<Signature>,
+    /// [`Known::text_mismatches`] of their findings.
+    pub text_mismatches: BTreeSet<String>,
 }
 
 pub fn observe(
@@ -104,8 +106,10 @@ pub fn observe(
     let parts = known.accept(&Vec::from_iter(&findings), &violated, reason, "").parts;
     let rejected = BTreeSet::from_iter(parts.iter().filter_map(|part| {
         let is_other_line = |it: &&Signature| known.is_other_line(it, &failures.iter().collect());
-        part.signature().filter(|it| part.entry.is_none() || is_other_line(it)).cloned()
+        Some(part.signature()).filter(|it| part.entry.is_none() || is_other_line(it)).cloned()
     }));
+    let unaccepted = parts.iter().filter(|part| part.entry.is_none());
+    let text_mismatches = unaccepted.flat_map(|it| known.text_mismatches(it.cause, "")).collect();
 
     let aliases = causes::findings(verdict)
         .into_iter()
@@ -127,7 +131,7 @@ pub fn observe(
         lacks_effect: !verdict.faults.is_empty()
             && verdict.faults.iter().all(|it| it.effective == 0),
     };
-    Observed { observation, rejected }
+    Observed { observation, rejected, text_mismatches }
 }
 
 /// For each finding: the faults up to its evidence, and the operations on its keys.
@@ -151,7 +155,7 @@ pub fn circumstances(run: &RunDir, findings: &[Finding]) -> Vec<Circumstances> {
         return Vec::new();
     }
 
-    // The verdict of an earlier version has no times.
+    // A check without records of its findings has no times.
     let mut findings = findings.to_vec();
     locate(run, &mut findings);
     let history =

@@ -228,6 +228,9 @@ pub struct VariationResults {
     /// The other failures that are not known, and cannot be consequences of the recorded one.
     #[serde(skip)]
     pub unexpected: BTreeSet<Signature>,
+    /// Notes on the known failures whose `contains` rejected a finding.
+    #[serde(skip)]
+    pub text_mismatches: BTreeSet<String>,
     #[serde(skip)]
     pub first_recurrence: Option<FailedRun>,
     #[serde(skip)]
@@ -255,8 +258,9 @@ impl VariationResults {
     /// Adds a run, and returns whether it is the first recurrence or the first unexpected failure.
     pub fn add(&mut self, kind: Kind, role: Role, run: Judged<'_>) -> bool {
         let (verdict, patterns) = (run.verdict, self.wanted.signatures());
-        let Observed { observation, mut rejected } =
+        let Observed { observation, mut rejected, text_mismatches } =
             observe(run.dir, verdict, &self.wanted, &self.known);
+        self.text_mismatches.extend(text_mismatches);
         let trial = self.wanted.classify(&observation);
         let has_failed = trial == Trial::Recurrence;
 

@@ -71,7 +71,7 @@ impl Comparison {
             let run = RunDir::open(path).map_err(text)?;
             cluster::secrets::seen::add_run(&run);
             let manifest = Manifest::read(&run.manifest()).map_err(text)?;
-            let verdict = run.verdict().exists().then(|| RunVerdict::read(&run.verdict()));
+            let verdict = run.verdict().exists().then(|| judge::stored_verdict(&run));
             Ok((run, manifest, verdict.transpose().map_err(text)?))
         };
         let ((one, one_is, one_came), (other, other_is, other_came)) = (open(one)?, open(other)?);

@@ -9,7 +9,8 @@ use judge::logs::Excuses;
 use judge::triage::known::Known;
 use judge::triage::trial::Wanted;
 use results::{Overall, RunDir, RunVerdict};
-use search::{findings, known_file};
+use search::findings::{self, Observed};
+use search::known_file;
 
 use super::output;
 
@@ -22,13 +23,16 @@ pub fn read(path: Option<&Path>) -> Result<Known, String> {
     Ok(known)
 }
 
-/// What a verdict amounts to once its known violations are set aside.
+/// What a verdict amounts to once its known violations are set aside. Notes each entry that fails
+/// only by its text.
 pub fn remainder(known: &Known, verdict: &RunVerdict, run: Option<&RunDir>) -> Overall {
     if verdict.verdict != Overall::Violation || known.failure.is_empty() {
         return verdict.verdict;
     }
 
-    let seen = findings::observe(run, verdict, &Wanted::any_of(&[]), known).observation;
+    let Observed { observation: seen, text_mismatches, .. } =
+        findings::observe(run, verdict, &Wanted::any_of(&[]), known);
+    text_mismatches.iter().for_each(|note| output::print_note(note));
     if seen.is_rejected || seen.failures.is_empty() {
         return Overall::Violation;
     }

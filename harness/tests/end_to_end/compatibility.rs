@@ -146,6 +146,20 @@ fn saved_known_failures_accept_the_same_findings() {
 
 #[test]
 #[ignore = "second tier"]
+fn an_entry_that_quotes_another_wording_is_named() {
+    let scene = released("saved-wording");
+    let entry = "[[failure]]\nsignature = 'unique-ids'\nreason = 'bug 7'\nuntil = 2999-01-31\n";
+    scene.file("known.toml", format!("{entry}contains = 'was given twice'"));
+
+    for command in ["check runs/stall-violation", "soak merge soaks/coverage --out merged"] {
+        let outcome = scene.whitewater(&format!("{command} --known known.toml")).expect(VIOLATION);
+        let notes = Vec::from_iter(outcome.stderr.split_whitespace()).join(" ");
+        assert!(notes.contains("\"bug 7\" does not accept `unique-ids`"), "{notes}");
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_guided_soak_merges_and_its_corpus_is_resumed() {
     let scene = released("saved-corpus");
     let merged = scene.whitewater("soak merge soaks/guided --out merged --format json");

@@ -188,8 +188,6 @@ lenient! {
         pub message: String,
         /// For the alarm of a data race: its report, up to the end of the second stack.
         pub stacks: Vec<String>,
-        /// In the verdicts of earlier versions: the texts of later alarms with the same signature.
-        pub more: Vec<String>,
         /// What a limit has left out.
         pub omitted: Option<Omitted>,
     }

@@ -24,7 +24,7 @@ const REASON: &str = "reason";
 pub struct FindingRecord {
     /// Identifies the failure across runs.
     pub signature: String,
-    /// The signatures that earlier versions, or a run without the tracer, give the same finding.
+    /// Its other signatures, such as the one that a run without the tracer gives it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub aliases: Vec<String>,
     /// Its keys or objects, each as JSON text.
@@ -87,7 +87,7 @@ pub enum Examined {
 }
 
 impl Examined {
-    /// What a violated check says; `None` in the verdicts of earlier versions.
+    /// What a violated check says; `None` if it has no such record.
     pub fn of(check: &Check) -> Option<Examined> {
         Examined::deserialize(first(&check.evidence).get(EXAMINED)?).ok()
     }
@@ -132,7 +132,7 @@ impl Examined {
 }
 
 impl FindingRecord {
-    /// The first finding of a violated check; `None` in the verdicts of earlier versions.
+    /// The first finding of a violated check; `None` if it has no such record.
     pub fn of(check: &Check) -> Option<FindingRecord> {
         FindingRecord::deserialize(first(&check.evidence).get(FINDING)?).ok()
     }
@@ -144,7 +144,7 @@ impl FindingRecord {
 }
 
 impl Check {
-    /// For each finding, a check that describes it alone. A check of an earlier version stays whole.
+    /// For each finding, a check that describes it alone. A check without records stays whole.
     pub fn findings(&self) -> Vec<Check> {
         if Examined::of(self).is_none() {
             return vec![self.clone()];

@@ -103,8 +103,7 @@ impl super::Manifest {
     /// Whether the nodes that are neither silent nor down make a quorum.
     pub fn does_quorum_answer(&self) -> bool {
         let silent = self.silences().filter(|it| it.kind.is_none()).map(|it| &it.node);
-        let absent =
-            Vec::from_iter(silent.chain(self.internal.service.iter().flat_map(|it| &it.down)));
+        let absent = Vec::from_iter(silent.chain(&self.internal.service.down));
         self.internal.quorum.iter().any(|it| !it.is_lost(&absent))
     }
 

@@ -13,11 +13,10 @@ pub struct Service {
     /// When all nodes were ready, in a run with test commands.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nodes_ready_ns: Option<u64>,
-    /// The kind of each sentence in the recovery's `unmet`. Empty in old runs.
+    /// The kind of each sentence in the recovery's `unmet`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unmet: Vec<LivenessFailure>,
-    /// The nodes that the last of those sentences are about. An old run has them only if there is
-    /// no other sentence.
+    /// The nodes that the last of those sentences are about.
     pub lagging: Vec<NodeId>,
     /// The nodes that were down, or had failed with corrupt files, at the end of the recovery.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -41,8 +40,6 @@ pub struct Service {
     pub is_unanswered: bool,
     /// The recovery was extended, because the nodes did not serve within its limit.
     pub is_late: bool,
-    /// Every node was running at the end of the recovery.
-    pub were_all_running: bool,
     /// The answers of each correct node. Empty if the nodes offer `status`, which is more
     /// informative.
     #[serde(skip_serializing_if = "NodeAnswers::is_empty")]
@@ -145,6 +142,8 @@ pub enum BlindSpot {
     SharedLinks,
     /// The tracer sees a connection to a Unix socket, but not its data.
     UnixSocket,
+    /// The run has no record of the replies that the commands got after the last heal.
+    Unrecorded,
 }
 
 /// The outcomes of one kind of operation.

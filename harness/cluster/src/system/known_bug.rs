@@ -18,9 +18,7 @@ pub struct KnownBug {
     /// The signature of the bug's failures.
     pub signature: String,
     /// Other checks that the bug may violate in the same run.
-    // Serialised as `checks`, for compatibility with released `plan.json` files.
-    #[serde(default, rename = "checks", alias = "may_violate")]
-    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[serde(default, alias = "checks", skip_serializing_if = "Vec::is_empty")]
     pub may_violate: Vec<String>,
     /// Text that the finding's reason must contain.
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -39,6 +37,21 @@ pub struct KnownBug {
     /// Other bugs can have this signature too, so a soak names this one and does not accept it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub candidate: bool,
+}
+
+/// Why a `contains` is refused, if it is. Findings name their nodes with certain phrases, so a word
+/// from those would match failures that have nothing else in common.
+pub fn vague_quotation(contains: &str) -> Option<String> {
+    const NODE_PHRASES: [&str; 3] = ["(after restart", "(before any restart)", "both"];
+
+    let word = contains.trim();
+    let is_word = !word.is_empty() && !word.contains(' ');
+    let phrase = NODE_PHRASES.iter().find(|it| is_word && it.contains(word))?;
+    Some(format!(
+        "has `contains = {contains:?}`, which would match every finding that names a node with \
+         {:?}: quote more of the finding",
+        phrase.trim_matches(['(', ')'])
+    ))
 }
 
 /// The kinds of step that a bug needs, or that preceded a finding, in the order of their first
@@ -136,11 +149,25 @@ mod tests {
     }
 
     #[test]
-    fn may_violate_is_read_under_both_names_and_stored_as_checks() {
+    fn a_word_of_the_phrases_that_name_a_node_is_too_vague() {
+        for vague in ["restart", " start ", "any", "both"] {
+            assert!(vague_quotation(vague).is_some(), "{vague}");
+        }
+        for specific in ["", "restarted", "after restart", "cannot restart", "panic"] {
+            assert_eq!(vague_quotation(specific), None);
+        }
+
+        let bug = "[[known_bug]]\nsignature = 'crash'\nlink = 'l'\ncontains = 'restart'";
+        let error = crate::testing::system(bug).unwrap_err().to_string();
+        assert!(error.contains("quote more"), "{error}");
+    }
+
+    #[test]
+    fn may_violate_is_read_under_both_names() {
         for key in ["may_violate", "checks"] {
             let text = format!("signature = 's'\nlink = 'l'\n{key} = ['replicas']");
             let bug: KnownBug = toml::from_str(&text).unwrap();
-            assert_eq!(serde_json::to_value(bug).unwrap()["checks"][0], "replicas");
+            assert_eq!(serde_json::to_value(bug).unwrap()["may_violate"][0], "replicas");
         }
     }
 }

@@ -80,7 +80,7 @@ pub use compose::{env_file, translated};
 pub use container::{Container, Volume, is_compose, keys_of, recall_images};
 pub use error::SystemError;
 pub use http::{Exchange, Http, Request};
-pub use known_bug::{KnownBug, Steps};
+pub use known_bug::{KnownBug, Steps, vague_quotation};
 pub use membership::{Membership, Restart, RestartData};
 pub use options::Options;
 pub use placeholder::{Places, fill};

@@ -380,6 +380,11 @@ impl System {
                 return Err(format!("`{key}` has a blank string, which every log has"));
             }
         }
+        for bug in &self.known_bug {
+            if let Some(flaw) = super::vague_quotation(&bug.contains) {
+                return Err(format!("the known bug {:?} {flaw}", bug.link));
+            }
+        }
         if let Some((id, _)) = self.impossible_cases.iter().find(|(_, why)| why.trim().is_empty()) {
             return Err(format!("`impossible_cases.{id}` needs a reason"));
         }

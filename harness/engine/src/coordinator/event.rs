@@ -470,7 +470,6 @@ pub struct Recovery {
     pub byzantine_leader: Option<NodeId>,
     /// The wait was extended, because the nodes did not serve within the limit.
     pub is_extended: bool,
-    pub were_all_running: bool,
     /// The nodes' answers to clients. Answers to test commands are in [`Note::Service`].
     pub answers: NodeAnswers,
     pub refusing: Vec<cluster::manifest::RefusingNode>,

@@ -14,9 +14,8 @@ use super::events::{self, EventSink};
 use super::findings::{self, Extent};
 use super::quiescence::QuiescentReads;
 use super::tally::Origin;
-use crate::compat::released_name;
 use crate::finding::{Checked, Examined, Finding, Findings};
-use crate::signature::Signature;
+use crate::signature::OTHER;
 use crate::watch::{Ended, Watch};
 use crate::{HistoryJudged, Init, JudgeError};
 
@@ -113,8 +112,11 @@ fn findings_of(kind: CheckerKind, conclusion: &Conclusion, extent: Extent) -> Fi
 }
 
 fn finding_of(kind: CheckerKind, anomaly: &Anomaly) -> Finding {
-    let name = released_name(anomaly.name);
-    let refinement = if name == anomaly.name { anomaly.refinement } else { Some(anomaly.name) };
+    // The signatures of these anomalies are documented as `kafka: other (NAME)`.
+    let (name, refinement) = match anomaly.name {
+        name @ ("future-read" | "precommitted-read") => (OTHER, Some(name)),
+        name => (name, anomaly.refinement),
+    };
     let mut evidence = Evidence::of_operations(&anomaly.operations);
     evidence.anomaly = (!name.is_empty()).then(|| name.to_owned());
     evidence.circumstance = refinement.map(str::to_owned);
@@ -122,10 +124,6 @@ fn finding_of(kind: CheckerKind, anomaly: &Anomaly) -> Finding {
     let mut finding = Finding::of_anomaly(kind.name(), &anomaly.why, evidence);
     finding.keys = anomaly.key.iter().map(ToString::to_string).collect();
     finding.onset_line = anomaly.onset().map(|it| it.line);
-    // Earlier versions did not name the anomalies of these checkers.
-    if matches!(kind, CheckerKind::LongFork | CheckerKind::CausalReverse | CheckerKind::PnCounter) {
-        finding.aliases.push(Signature::new(kind.name(), ""));
-    }
     finding
 }
 

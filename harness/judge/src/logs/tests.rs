@@ -1,9 +1,8 @@
 use results::evidence::Evidence;
-use results::{Check, Overall, RunVerdict};
+use results::{Overall, RunVerdict};
 use serde_json::{Value as Json, json};
 
 use super::Collector;
-use crate::compat::anomaly_name;
 use crate::finding::{Examined, Findings};
 
 /// Node 1 wins term 1 with the vote of node 2, and both commit an entry.
@@ -81,14 +80,9 @@ fn assert_decides(files: impl Fn(&str) -> Vec<(String, String)>) {
     );
 }
 
-/// The findings of `monotonicity`. All findings have the anomaly that their sentence would give in a
-/// stored verdict.
+/// The findings of `monotonicity`.
 fn regressions(script: &str) -> Findings {
     let verdict = judge(&[("all.log", log(&format!("{FIRST}; {script}")))]);
-    for found in verdict.checks.iter().filter_map(Findings::of).flat_map(|it| it.all) {
-        let stored = Check::new(&found.check.name, found.check.verdict, &found.check.reason);
-        assert_eq!(Evidence::of(&found.check).anomaly, Some(anomaly_name(&stored)));
-    }
     verdict.checks.iter().find(|it| it.name == "monotonicity").and_then(Findings::of).unwrap()
 }
 

@@ -56,9 +56,6 @@ struct Alarm {
     time: Option<u64>,
     text: String,
     signature: Signature,
-    /// The signatures that earlier versions gave it.
-    #[serde(skip)]
-    aliases: Vec<Signature>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     stacks: Vec<String>,
     /// Whether later alarms with its signature and other texts are not listed.
@@ -93,7 +90,6 @@ impl Alarm {
         };
 
         Finding {
-            aliases: self.aliases.clone(),
             repeats: self.has_repeats.then(Repeats::default),
             ..Finding::of_record(LOG_ALARMS, self.signature.clone(), reason, json!([self]))
                 .at(Some(&self.node), self.time)
@@ -154,7 +150,6 @@ impl Collector {
             time: None,
             text: text.chars().take(SHOWN_CHARS).collect(),
             signature: Signature::default(),
-            aliases: Vec::new(),
             stacks: Vec::new(),
             has_repeats: false,
             cause: String::new(),
@@ -199,9 +194,6 @@ impl Collector {
         match Race::of(report) {
             Some(race) => {
                 alarm.text = format!("{} {race}", alarm.text);
-                // The earliest versions knew a race only as a plain alarm.
-                alarm.aliases.push(Signature::of_alarm(&race.stacks));
-                alarm.aliases.extend(Signature::released_of_race(&race));
                 (alarm.signature, alarm.stacks) = (Signature::of_race(&race), race.stacks);
             }
             None => self.identify(&mut alarm, report),
@@ -235,9 +227,6 @@ impl Collector {
         let codes = detail::codes(&message).concat();
         message.retain(|char| !char.is_ascii_digit());
 
-        if self.count <= SHOWN_MAX {
-            alarm.aliases.extend(Signature::released_of_alarm(report));
-        }
         let hash = FxBuildHasher.hash_one((message, place, codes));
         alarm.signature = match self.count <= SHOWN_MAX {
             true => Signature::of_alarm(report),
@@ -345,7 +334,7 @@ fn scan_log(
     find: Find<'_>,
     collector: &mut Collector,
 ) -> std::io::Result<()> {
-    let service = manifest.internal.service.as_ref().filter(|_| node.as_str() == CLIENT_PROGRAM);
+    let service = Some(&manifest.internal.service).filter(|_| node.as_str() == CLIENT_PROGRAM);
     let before_dump = manifest.internal.log_bytes_before_dump.get(node).copied();
     let length = service.and_then(|it| it.client_log_bytes).or(before_dump).unwrap_or(u64::MAX);
     let mut log = match File::open(run.node_log(node)) {
@@ -471,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn each_race_is_a_finding_that_the_released_signature_still_matches() {
+    fn each_race_is_a_finding() {
         let report = |[first, second]: [&str; 2]| {
             format!(
                 "WARNING: DATA RACE\nRead at 0x1 by goroutine 8:\n  main.{first}()\n\n\
@@ -483,8 +472,6 @@ mod tests {
 
         let named = |it| format!("log-alarms: data race between main.get and main.{it}");
         assert_eq!(signatures(&verdict.checks[0]), ["put", "trim"].map(named));
-        let released = Signature::from("log-alarms: WARNING: DATA RACE");
-        assert!(crate::causes::causes(&verdict).iter().all(|it| it.matches(&released)));
     }
 
     #[test]
@@ -495,7 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn in_older_runs_an_empty_log_is_complete_and_a_missing_one_is_not() {
+    fn without_recorded_lengths_an_empty_log_is_complete_and_a_missing_one_is_not() {
         assert_eq!(verdict(Some("")), CheckVerdict::Valid);
         assert_eq!(verdict(None), CheckVerdict::Unknown);
     }
@@ -509,7 +496,7 @@ mod tests {
     }
 
     #[test]
-    fn races_in_anonymous_functions_differ_and_keep_their_released_signature() {
+    fn races_in_anonymous_functions_differ() {
         let report = |number| {
             format!(
                 "WARNING: DATA RACE\nRead at 0x1 by goroutine 8:\n  main.get.func{number}()\n\n\
@@ -520,7 +507,7 @@ mod tests {
         let verdict = results::RunVerdict::new("x", vec![check], vec![]);
         let found = crate::causes::causes(&verdict);
 
-        for (number, count) in [("@1", 1), ("@3", 0), ("@*", 2), ("#", 2)] {
+        for (number, count) in [("@1", 1), ("@3", 0), ("@*", 2), ("#", 0)] {
             let pattern = Signature::from(format!(
                 "log-alarms: data race between main.get.func{number} and main.put"
             ));

@@ -106,11 +106,8 @@ pub fn exits(results: &CommandResults) -> Checked {
 
 /// Makes a valid check `commands` unknown if the workload was an entrypoint that never gave a result.
 pub fn require_oracle(check: &mut Check, manifest: &Manifest, scanned: &Scanned) {
-    let Some((results, service)) =
-        manifest.internal.commands.as_ref().zip(manifest.internal.service.as_ref())
-    else {
-        return;
-    };
+    let Some(results) = &manifest.internal.commands else { return };
+    let service = &manifest.internal.service;
     let was_stopped = results.invocations.keys().eq([ENTRYPOINT]) && results.killed > 0;
     let Assertions { known, always, sometimes, .. } = &scanned.assertions;
     let has_assertion =

@@ -15,7 +15,6 @@ use results::{FaultEvent, FaultOp, RunDir, RunVerdict};
 use super::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
 use crate::DURABILITY;
 use crate::causes::{BEFORE_EXIT, causes, findings};
-use crate::compat::reason_contains;
 use crate::signature::Signature;
 
 /// The stat with the steps that touched the object of the earliest finding.
@@ -132,7 +131,7 @@ fn known_bugs(bugs: &[OpenBug], verdict: &RunVerdict) -> [Vec<String>; 2] {
     for finding in findings(verdict) {
         let matching = bugs.iter().filter(|it| {
             finding.matches(&Signature::from(it.signature.as_str()))
-                && reason_contains(&finding.check.reason, &it.contains)
+                && finding.check.reason.contains(&it.contains)
         });
         let is_open = matching.clone().all(|it| it.is_candidate);
         for bug in matching.filter(|it| it.is_candidate == is_open) {

@@ -56,11 +56,10 @@ impl Exit {
         );
 
         let by_log = Signature::of_exit(status, log_tail);
-        let (signature, mut aliases) = match &self.signature {
+        let (signature, aliases) = match &self.signature {
             Some(traced) => (traced.clone(), vec![by_log]),
             None => (by_log, Vec::new()),
         };
-        aliases.extend(Signature::released_of_exit(status, log_tail));
         let found = Finding::of_record(UNEXPECTED_EXIT, signature, reason, json!([self]));
         Finding { aliases, ..found.at(Some(node), Some(*time)) }
     }

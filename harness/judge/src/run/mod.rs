@@ -30,6 +30,7 @@ pub(super) mod replicas;
 pub(super) mod run_checks;
 mod samples;
 mod states;
+pub(super) mod stored;
 pub mod suspicions;
 mod tested;
 pub(super) mod traces;

@@ -19,10 +19,9 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use crate::JudgeError;
-use crate::compat;
 use crate::finding::{Checked, Examined, Finding};
 use crate::history::checker_choice::CheckerChoice;
-use crate::signature::{Signature, is_built_in, text};
+use crate::signature::{Signature, text};
 pub use cluster::manifest::Part;
 
 /// The part's model.
@@ -199,10 +198,7 @@ pub fn of_program(source: &HistorySource, manifest: &Manifest, workload: &str) -
     }
 
     // The checker has seen the whole history, but gives one reason.
-    let signature = match is_built_in(workload) {
-        true => Signature::new(workload, compat::anomaly_name(&check)),
-        false => Signature::new(workload, text::of_verdict(&check.reason)),
-    };
+    let signature = Signature::new(workload, text::of_verdict(&check.reason));
     Finding::of_json(workload, signature, &check.reason, check.evidence).alone(Examined::EachKind)
 }
 

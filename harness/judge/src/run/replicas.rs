@@ -89,7 +89,7 @@ fn has_version(difference: &Json) -> bool {
 }
 
 /// A finding for each differing key. The evidence of the first is the whole comparison.
-pub fn divergences(comparison: &Json) -> Vec<Finding> {
+fn divergences(comparison: &Json) -> Vec<Finding> {
     let mut all = Vec::new();
     for (at, it) in differing(comparison).iter().enumerate() {
         let evidence = if at == 0 { comparison.clone() } else { json!({ "differing": [it] }) };

@@ -101,8 +101,8 @@ struct Omission {
 }
 
 impl Records<'_> {
-    fn service(&self) -> Option<&Service> {
-        self.manifest.internal.service.as_ref()
+    fn service(&self) -> &Service {
+        &self.manifest.internal.service
     }
 
     fn has_commands(&self) -> bool {
@@ -228,7 +228,7 @@ impl Records<'_> {
         self.manifest.times.healed_at?;
         let first_fault = under_faults::first_injection_ns(self.faults.iter()).unwrap_or(0);
         let has_worked = results.worked_until > first_fault;
-        if has_worked && self.manifest.internal.nodes_replied != Some(false) {
+        if has_worked {
             return None;
         }
 
@@ -238,7 +238,7 @@ impl Records<'_> {
                 plural(results.idle, "command")
             ));
         }
-        if !has_worked && let Some(failure) = results.failures.last() {
+        if let Some(failure) = results.failures.last() {
             let failure = commands::describe(failure);
             return Some(format!("no command succeeded under faults: {failure}"));
         }
@@ -264,17 +264,15 @@ impl Records<'_> {
         }
 
         // Test commands may record a history of their own.
-        if let Some(service) = self.service() {
-            if have_all_writes_failed(service) {
-                reasons.push("no write in the commands' history succeeded".to_owned());
-            }
-            for kind in &self.activity.kinds {
-                let Kind { name, last_error, .. } = kind;
-                let failed = kind.failed();
-                if service.always_failed.contains(name) && failed >= FAILURES_NAMED {
-                    reasons
-                        .push(format!("all {failed} invocations of {name} failed ({last_error})"));
-                }
+        let service = self.service();
+        if have_all_writes_failed(service) {
+            reasons.push("no write in the commands' history succeeded".to_owned());
+        }
+        for kind in &self.activity.kinds {
+            let Kind { name, last_error, .. } = kind;
+            let failed = kind.failed();
+            if service.always_failed.contains(name) && failed >= FAILURES_NAMED {
+                reasons.push(format!("all {failed} invocations of {name} failed ({last_error})"));
             }
         }
 
@@ -310,17 +308,7 @@ impl Records<'_> {
             );
         }
 
-        // An old run has less evidence, and is only told what a new one would be vacuous for.
-        let Some(service) = self.service() else {
-            if scenario.fault.is_empty() {
-                limits.extend(fault_effects::all_skipped(self.faults));
-            }
-            if self.has_commands() && self.manifest.internal.nodes_replied.is_none() {
-                limits.push("whether the commands reached the nodes".into());
-            }
-            return limits;
-        };
-
+        let service = self.service();
         if vacuity::count_faults(self.faults).iter().any(|fault| self.had_nothing_to_affect(fault))
         {
             limits.push("faults between nodes, which sent each other no messages".to_owned());
@@ -345,7 +333,9 @@ impl Records<'_> {
 
         limits.extend(shortfall.untried.iter().map(|work| format!("{work} after the last heal")));
         limits.extend(service.blind_spots.iter().map(|spot| match spot {
-            BlindSpot::SharedLinks => "whether the commands reached the nodes".to_owned(),
+            BlindSpot::SharedLinks | BlindSpot::Unrecorded => {
+                "whether the commands reached the nodes".to_owned()
+            }
             BlindSpot::UnixSocket => "whether the nodes replied on their Unix sockets".to_owned(),
         }));
         limits
@@ -388,7 +378,6 @@ mod tests {
     fn judged(kinds: Vec<Kind>, faults: &[FaultEvent], change: fn(&mut Manifest)) -> Tested {
         let activity = &Activity { kinds, ..Activity::default() };
         let mut manifest = cluster::testing::manifest();
-        manifest.internal.service = Some(Service::default());
         change(&mut manifest);
         let history = Some((Tally { ok: 100, ..Tally::default() }, Extent::Whole));
         judge(&Records { manifest: &manifest, faults, activity, history, are_nodes_silent: false })

@@ -166,14 +166,6 @@ impl Signature {
         Signature::new(CRASH, text::of(message))
     }
 
-    /// The signature that earlier versions gave to an exit, if it is another.
-    pub(super) fn released_of_exit(status: &str, log: &[String]) -> Option<Signature> {
-        let plain = || crash_log::identify_plain(log, status.starts_with("exit code"));
-        let released = Signature::new(CRASH, text::of(&crash_log::released(log).or_else(plain)?));
-        Some(released)
-            .filter(|it| it.cause != Signature::of_exit(status, log).cause && !it.cause.is_empty())
-    }
-
     /// The signature of a crash that the tracer saw, unless its log identifies it better.
     pub(super) fn of_crash(crash: &Crash, log: &[String]) -> Option<Signature> {
         // Programs abort through a helper, which first prints the reason.
@@ -204,21 +196,9 @@ impl Signature {
         Signature::new(check, text::of(&message)).with_detail(detail::of(&message, None, None))
     }
 
-    /// The signature that earlier versions gave to an alarm, if it is another.
-    pub(super) fn released_of_alarm(lines: &[String]) -> Option<Signature> {
-        let released = Signature::new(CRASH, text::of(&crash_log::released_first(lines)?));
-        Some(released).filter(|it| !it.matches(&Signature::of_alarm(lines)))
-    }
-
     /// The signature of a data race between these functions.
     pub(super) fn of_race(race: &crash_log::Race) -> Signature {
         Signature::new(LOG_ALARMS, text::of(&race.cause))
-    }
-
-    /// The signature that earlier versions gave to a race, if it is another.
-    pub(super) fn released_of_race(race: &crash_log::Race) -> Option<Signature> {
-        let cause = text::of(&format!("{RACE} {}", race.released.as_ref()?));
-        Some(Signature::new(LOG_ALARMS, cause)).filter(|it| *it != Signature::of_race(race))
     }
 
     /// The same for an uncaught error, which needs no `alarms` to be found again.

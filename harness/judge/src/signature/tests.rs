@@ -1,14 +1,14 @@
 use cluster::system::{KnownBug, System, built_in_names};
 use proptest::prelude::*;
-use results::evidence::Evidence;
-use results::{Check, CheckVerdict, RunVerdict};
-use serde_json::{Value as Json, json};
+use results::{Check, RunVerdict};
+use serde_json::Value as Json;
 
 use super::*;
-use crate::causes::{BEFORE_EXIT, causes, findings};
+use crate::causes::{BEFORE_EXIT, causes};
+use crate::finding::{Examined, Finding};
 
-fn violated(name: &str, reason: &str, evidence: Json) -> Check {
-    Check::new(name, CheckVerdict::Violation, reason).with_evidence(evidence)
+fn violated(check: &str, signature: Signature) -> Check {
+    Finding::of_json(check, signature, "", Json::Null).alone(Examined::Whole).store()
 }
 
 fn lines(log: &str) -> Vec<String> {
@@ -16,12 +16,11 @@ fn lines(log: &str) -> Vec<String> {
 }
 
 fn exit(status: &str, log: &str) -> Check {
-    let exit = json!({ "status": status, "log_tail": crash_log::excerpt(log) });
-    violated(UNEXPECTED_EXIT, "", json!([exit]))
+    violated(UNEXPECTED_EXIT, Signature::of_exit(status, &crash_log::excerpt(log)))
 }
 
 fn alarm(log: &str) -> Check {
-    violated(LOG_ALARMS, "", json!([{ "signature": Signature::of_alarm(&lines(log)) }]))
+    violated(LOG_ALARMS, Signature::of_alarm(&lines(log)))
 }
 
 fn signatures(checks: Vec<Check>) -> Vec<String> {
@@ -84,9 +83,7 @@ fn a_crash_has_one_signature_as_an_exit_and_as_an_alarm() {
         let exit = || exit("exit code 2", &format!("serving 12 keys\n{log}"));
         assert_eq!(signatures(vec![exit()]), expected);
         assert_eq!(signatures(vec![alarm(log)]), expected);
-        let stuck =
-            violated(LIVENESS, "", json!({ "unmet": ["no node reports being the leader"] }));
-        assert_eq!(signatures(vec![exit(), stuck, alarm(log)]), expected);
+        assert_eq!(signatures(vec![exit(), alarm(log)]), expected);
     }
 }
 
@@ -199,12 +196,14 @@ fn values_vanish_and_words_stay() {
 
 #[test]
 fn the_most_specific_finding_comes_first_and_a_crash_hides_no_safety_violation() {
+    let named = |text: &str| violated(Signature::from(text).check(), text.into());
+    let of_user = text::of_verdict("ticket 7 was sold to \"ann\" twice");
     let checks = vec![
-        violated("linearizable", "", Json::Null).with_headline("Stale read on k1: …"),
-        violated("election-safety", "a term has at most one leader", Json::Null),
-        violated("agreement", "", Json::Null).implied(),
-        violated("serializable", "", json!({"anomaly": "G1c", "others": [{"anomaly": "G0"}]})),
-        violated("tickets", "ticket 7 was sold to \"ann\" twice", Json::Null),
+        named("linearizable: stale-read"),
+        named("election-safety: two-leaders"),
+        named("agreement").implied(),
+        named("serializable: G1c"),
+        violated("tickets", Signature::new("tickets", of_user)),
         exit("exit code 2", "panic: gap"),
     ];
     assert_eq!(
@@ -214,40 +213,9 @@ fn the_most_specific_finding_comes_first_and_a_crash_hides_no_safety_violation()
             "election-safety: two-leaders",
             "linearizable: stale-read",
             "serializable: G1c",
-            "serializable: G0",
             "tickets: ticket # was sold to # twice",
         ]
     );
-}
-
-#[test]
-fn each_failure_of_a_check_has_its_own_reason_and_evidence() {
-    let exit = |node: &str, time: u64, log: &str| json!({ "node": node, "time": time, "status": "exit code 2", "log_tail": [log] });
-    let exits =
-        [exit("n1", 1, "panic: gap"), exit("n1", 2, "panic: gap"), exit("n2", 3, "panic: nil")];
-    let differing = json!({ "differing": [{ "key": "k0" }, { "key": { "store": "leases" } }] });
-    let sets = ["lost elements: 2", "a read returned 3 twice"].map(|it| json!({ "reason": it }));
-    let checks = vec![
-        violated(UNEXPECTED_EXIT, "first", json!(exits)),
-        violated(REPLICAS, "first", differing),
-        violated("set-full", "lost elements: 1", json!({ "others": sets })),
-    ];
-    let verdict = RunVerdict::new("x", checks, Vec::new());
-    let found =
-        findings(&verdict).into_iter().map(|it| format!("{} = {}", it.signature, it.check.reason));
-    assert_eq!(
-        Vec::from_iter(found),
-        [
-            "crash: gap = first",
-            "crash: nil = node n2 exited unexpectedly 0.000 s into the run: exit code 2: panic: nil",
-            "replicas: other = first",
-            "replicas: leases = {\"store\":\"leases\"} diverges permanently: ",
-            "set-full: lost-element = lost elements: 1",
-            "set-full: duplicate = a read returned 3 twice",
-        ]
-    );
-    let second = Signature::from("crash: nil").find(&verdict).unwrap();
-    assert_eq!(Evidence::of(&second.check).first_record_time(), Some(3));
 }
 
 #[test]
@@ -289,10 +257,6 @@ proptest! {
 
 #[test]
 fn an_anomaly_matches_each_of_its_circumstances() {
-    let lost = |it: &str| json!({ "anomaly": "lost", "circumstance": it });
-    let mut both = violated("stream", "", lost("a b"));
-    both.evidence["others"] = json!([lost("c"), lost("a b")]);
-    assert_eq!(signatures(vec![both]), ["stream: lost (a b)", "stream: lost (c)"]);
     let matches = |pattern: &str| Signature::from(pattern).matches(&"stream: lost (a b)".into());
     assert!(
         ["stream", "stream: lost", "stream: lost (a b)", "stream: * (a b)"].map(matches)
@@ -303,7 +267,8 @@ fn an_anomaly_matches_each_of_its_circumstances() {
 
 #[test]
 fn a_violation_before_a_crash_is_the_first_cause() {
-    let checks = vec![exit("exit code 2", "panic: late"), violated("log-matching", "", Json::Null)];
+    let checks =
+        vec![exit("exit code 2", "panic: late"), violated("log-matching", "log-matching".into())];
     let mut verdict = RunVerdict::new("x", checks, Vec::new());
     assert_eq!(causes(&verdict)[0].check.name, UNEXPECTED_EXIT);
     verdict.stats.insert(BEFORE_EXIT.to_owned(), "log-matching".into());

@@ -16,7 +16,7 @@ use crate::signature::Signature;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct StoredFinding {
     pub signature: Signature,
-    /// See [`crate::finding::Finding::aliases`]. The first keeps its released name.
+    /// See [`crate::finding::Finding::aliases`]. The first is stored as `by_log`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by_log: Option<Signature>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -25,7 +25,7 @@ pub struct StoredFinding {
     /// The reason for reports, if it has a secret. Known failures are matched with the exact one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub masked_reason: Option<String>,
-    /// The faults before it, and the operations on its keys; empty in older records.
+    /// The faults before it, and the operations on its keys; empty if they are unknown.
     #[serde(default, skip_serializing_if = "Steps::is_empty")]
     pub steps: Steps,
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -33,7 +33,7 @@ pub struct StoredFinding {
     /// The steps that all of its omitted repeats have too.
     #[serde(default, skip_serializing_if = "Steps::is_empty")]
     pub steps_of_repeats: Steps,
-    /// How far its check examined; `None` in older records.
+    /// How far its check examined, if that was recorded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub examined: Option<Examined>,
     /// For an alarm or a crash: its line of the log, without secrets.

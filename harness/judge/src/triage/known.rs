@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use cluster::nemesis::needs::{self, Steps};
-use cluster::system::KnownBug;
+use cluster::system::{KnownBug, vague_quotation};
 use jiff::civil;
 use results::evidence::Omitted;
 use results::timeline::Op;
@@ -25,8 +25,8 @@ const LINES_MOVED_MAX: u32 = 30;
 
 /// How the reason of a suggested entry begins. The word is split, because the sources may not have it.
 pub const BLANK_REASON: &str = concat!("TO", "DO: link to the issue");
-/// The same, in files that earlier versions wrote.
-const RELEASED_BLANK_REASON: &str = "where it is being fixed";
+/// Another placeholder for a reason, which users' files may have.
+const OTHER_BLANK_REASON: &str = "where it is being fixed";
 pub const GUESSED_REASON: &str = "may be: ";
 
 /// The known failures of a soak or a regression test.
@@ -147,7 +147,9 @@ pub struct PlannedBug {
 
 impl PlannedBug {
     pub fn is_accepted(&self) -> bool {
-        !self.bug.candidate && !self.is_of_other_build
+        // A stored plan has not passed the validation of system files.
+        let is_vague = vague_quotation(&self.bug.contains).is_some();
+        !self.bug.candidate && !self.is_of_other_build && !is_vague
     }
 }
 
@@ -173,20 +175,19 @@ pub struct Acceptance<'a> {
 /// One finding of a run.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Part<'a> {
-    /// `None` for an older record without causes, which counts as a single failure.
-    pub cause: Option<&'a StoredFinding>,
+    pub cause: &'a StoredFinding,
     /// The index of the entry that accepts it.
     pub entry: Option<usize>,
 }
 
 impl<'a> Part<'a> {
-    pub fn signature(self) -> Option<&'a Signature> {
-        self.cause.map(|cause| &cause.signature)
+    pub fn signature(self) -> &'a Signature {
+        &self.cause.signature
     }
 
     /// Whether `check` may have reported this failure.
     pub fn is_of(self, check: &str) -> bool {
-        self.signature().is_none_or(|signature| signature.is_of(check))
+        self.signature().is_of(check)
     }
 }
 
@@ -302,6 +303,9 @@ impl KnownFailure {
         }
         if pattern.shown_by.is_empty() && !needs.is_empty() {
             return Some("has `needs`, which need a `signature`".to_owned());
+        }
+        if let Some(flaw) = vague_quotation(&pattern.contains) {
+            return Some(flaw);
         }
         if rate.is_some_and(|it| !(0.0..=1.0).contains(&it)) {
             return Some("has a `rate` that is no share from 0 to 1".to_owned());
@@ -454,6 +458,27 @@ impl Known {
         self.naming(cause, cell).filter_map(move |(_, it)| Some((it, it.refusal(cause)?)))
     }
 
+    /// A note on each entry that names a finding, by its signature or else by its check, but quotes a
+    /// text that the finding lacks.
+    pub fn text_mismatches(&self, cause: &StoredFinding, cell: &str) -> Vec<String> {
+        let lists_check = |FailurePattern { shown_by, may_violate, .. }: &FailurePattern| {
+            shown_by.is_empty() && may_violate.iter().any(|it| cause.signature.is_of(it))
+        };
+        let is_mismatch = |entry: &&KnownFailure| {
+            entry.applies_to(cell)
+                && (entry.names(cause) || lists_check(&entry.pattern))
+                && !entry.pattern.matches_reason(&cause.reason)
+        };
+        let note = |KnownFailure { reason, pattern, .. }: &KnownFailure| {
+            format!(
+                "the known failure {reason:?} does not accept `{}`: the finding does not contain {:?}",
+                cause.signature.masked(),
+                pattern.contains
+            )
+        };
+        self.failure.iter().filter(is_mismatch).map(note).collect()
+    }
+
     pub fn identify(&self, cause: &StoredFinding, cell: &str) -> Failure {
         let matching = self.naming(cause, cell).filter(|(_, it)| it.refusal(cause).is_none());
         Failure {
@@ -475,7 +500,7 @@ impl Known {
     pub fn has_several_bugs(&self, failure: &Failure) -> bool {
         let reasons = failure.entries.iter().map(|it| &self.failure[*it].reason);
         let given = reasons.filter(|it| {
-            ![BLANK_REASON, RELEASED_BLANK_REASON].contains(&it.as_str())
+            ![BLANK_REASON, OTHER_BLANK_REASON].contains(&it.as_str())
                 && !it.starts_with(GUESSED_REASON)
         });
         BTreeSet::from_iter(given).len() > 1
@@ -514,16 +539,13 @@ impl Known {
             let entry = self
                 .latest(cell, |known| known.matches(cause))
                 .or_else(|| self.latest(cell, |known| known.tolerates(cause, findings)));
-            parts.push(Part { cause: Some(cause), entry });
-        }
-        if parts.is_empty() && !violated.is_empty() {
-            parts.push(Part { cause: None, entry: None });
+            parts.push(Part { cause, entry });
         }
 
         let by_checks = self.by_checks(&parts, violated, reason, cell);
         for part in &mut parts {
             // No entry can accept findings that the check had no room to list.
-            let has_unlisted = part.cause.is_some_and(|it| it.omitted == Some(Omitted::Findings));
+            let has_unlisted = part.cause.omitted == Some(Omitted::Findings);
             part.entry = if has_unlisted { None } else { part.entry.or(by_checks) };
         }
 
@@ -542,7 +564,7 @@ impl Known {
         cell: &str,
     ) -> Option<usize> {
         let open = Vec::from_iter(parts.iter().filter(|part| part.entry.is_none()));
-        let findings = Vec::from_iter(open.iter().filter_map(|part| part.cause));
+        let findings = Vec::from_iter(open.iter().map(|part| part.cause));
         let mut checks = Vec::from_iter(violated);
         let mut first_reasons = vec![reason];
 

@@ -129,10 +129,20 @@ impl Night {
         &self,
         signature: &Signature,
     ) -> impl Iterator<Item = (&KnownFailure, Refusal)> {
-        let first = self.examples.get(&Failure::rejected(signature));
-        let first =
-            first.and_then(|it| Some((&it.finding, self.setting.cells.get(it.run.kind.cell)?)));
-        first.into_iter().flat_map(|(finding, cell)| self.known.refusals(finding, &cell.name))
+        let first = self.first_rejected(signature).into_iter();
+        first.flat_map(|(finding, cell)| self.known.refusals(finding, cell))
+    }
+
+    /// [`Known::text_mismatches`] for the same finding.
+    pub fn text_mismatches(&self, signature: &Signature) -> Vec<String> {
+        let first = self.first_rejected(signature).into_iter();
+        first.flat_map(|(finding, cell)| self.known.text_mismatches(finding, cell)).collect()
+    }
+
+    /// The first finding with this signature that no entry matches, and the name of its cell.
+    fn first_rejected(&self, signature: &Signature) -> Option<(&StoredFinding, &str)> {
+        let Example { finding, run } = self.examples.get(&Failure::rejected(signature))?;
+        Some((finding, &self.setting.cells.get(run.kind.cell)?.name))
     }
 
     /// The failure as which nights track one of this soak's.

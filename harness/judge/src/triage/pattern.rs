@@ -1,13 +1,9 @@
 //! The description of a known failure, shared by `--known` files, `[[known_bug]]` tables and the
 //! lists of `score`.
-//!
-//! All three formats were released with a key `checks`. It remains an alias: of `may_violate` in
-//! the first two, and of `shown_by` in the third.
 
 use cluster::system::KnownBug;
 use serde::Serialize;
 
-use crate::compat::reason_contains;
 use crate::finding::Finding;
 use crate::signature::{Signature, is_built_in};
 
@@ -39,7 +35,7 @@ impl FailurePattern {
     }
 
     pub fn matches_reason(&self, reason: &str) -> bool {
-        reason_contains(reason, &self.contains)
+        reason.contains(&self.contains)
     }
 
     /// Every check that the pattern names.

@@ -3,6 +3,7 @@
 //! Any change to a binary or its host can move the schedule, so the recorded seed may pass although
 //! the bug remains. The further runs tell that from a fix.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use judge::signature::Signature;
@@ -266,6 +267,11 @@ impl Series<'_> {
             );
             results
         });
+
+        let all = [&results].into_iter().chain(&without);
+        for note in BTreeSet::from_iter(all.flat_map(|it| &it.text_mismatches)) {
+            self.frontend.note(&format!("{name}: {note}"));
+        }
 
         let counts = !self.tolerates_others();
         let regression = results

@@ -87,7 +87,7 @@ impl Replay {
 
     /// The verdict of the recorded run. If no verdict was stored, the run is judged again.
     pub fn verdict(&self) -> Result<RunVerdict, UsageError> {
-        RunVerdict::read(&self.recorded.verdict())
+        judge::stored_verdict(&self.recorded)
             .or_else(|_| judge::run_dir(&self.recorded, judge::Options::default()).map_err(usage))
     }
 

@@ -4,14 +4,11 @@ use std::sync::Arc;
 
 use cluster::host::shell::quoted;
 use cluster::secrets::Secrets;
+use judge::THRESHOLDS_STAT;
 use results::{Check, HarnessFailure, Overall, RunDir, RunVerdict, ShouldStop, write_atomically};
 use serde::Deserialize as _;
 
 use super::symptom::{DEBUG_ADVICE, Moment};
-
-/// The field of a verdict's `stats` in which a soak stores the threshold checks of a run that it
-/// keeps.
-pub const THRESHOLDS_STAT: &str = "thresholds";
 
 pub const PACK_ADVICE: &str =
     "If you trust its source, replay it, which runs its programs with your rights:";
@@ -19,7 +16,7 @@ pub const PACK_ADVICE: &str =
 /// The run's stored verdict. Without one, the run is judged now. If that fails too, the result is a
 /// harness failure, so that the remaining records still get a report.
 pub fn verdict_of(run: &RunDir) -> RunVerdict {
-    let found = RunVerdict::read(&run.verdict());
+    let found = judge::stored_verdict(&run);
     found.or_else(|_| judge::run_dir(run, judge::Options::default())).unwrap_or_else(|error| {
         let during = "judging the run again".to_owned();
         let failure = HarnessFailure { during, reason: error.to_string() };

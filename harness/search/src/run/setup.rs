@@ -253,7 +253,6 @@ impl Prepared {
             manifest.internal.commands = Some(Default::default());
             manifest.internal.history_model = commands.history.clone();
         }
-        manifest.internal.service = Some(Default::default());
         manifest.services = self.built.system.services(nodes);
         note_parts(&mut manifest, &parts);
         manifest

@@ -156,7 +156,7 @@ pub fn target(path: &Path) -> Result<Target, String> {
     if path.is_dir() {
         let run = RunDir::open(path).map_err(text)?;
         let manifest = Manifest::read(&run.manifest()).map_err(text)?;
-        let verdict = match RunVerdict::read(&run.verdict()) {
+        let verdict = match judge::stored_verdict(&run) {
             Ok(verdict) => verdict,
             Err(_) => judge::run_dir(&run, judge::Options::default())
                 .map_err(|error| error.to_string())?,

@@ -14,7 +14,7 @@ use judge::signature::Signature;
 use judge::triage::statistics::Rate;
 use results::scenario::Mode;
 use results::timeline::{Detail, Subject};
-use results::{RunDir, RunVerdict, Settings, Span};
+use results::{RunDir, Settings, Span};
 
 use super::finding_time::{episodes_until, finding_time, truncate_after, workload_end};
 use super::job::{BUDGET, Job, RecordedRun, Stopwatch};
@@ -569,7 +569,7 @@ fn start_from_run(
         })
     };
 
-    let verdict = RunVerdict::read(&run.verdict()).map_err(text)?;
+    let verdict = judge::stored_verdict(&run).map_err(text)?;
     let violated = match job.launcher.filter {
         Some(filter) => filter.find(run, &verdict),
         None => check.find(&verdict),

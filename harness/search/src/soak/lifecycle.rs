@@ -311,7 +311,10 @@ fn open(
 /// The settings in which the cells of two plans differ, if any.
 fn changed_keys(earlier: &Plan, requested: &Plan) -> Option<String> {
     let cells = earlier.cells.iter().zip(&requested.cells);
-    let keys = BTreeSet::from_iter(cells.flat_map(|(then, now)| now.differences(then)));
+    let mut keys = BTreeSet::from_iter(cells.flat_map(|(then, now)| now.differences(then)));
+    if earlier.schedule != requested.schedule {
+        keys.insert("the version of the schedule".into());
+    }
     (!keys.is_empty()).then(|| Vec::from_iter(keys).join(", "))
 }
 

@@ -146,7 +146,7 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
     let mut tally = add_up(&plan, &folders, worst, tally)?;
     code_coverage::load(&mut tally, plans.iter().map(|(folder, own)| (*folder, own)));
 
-    // Earlier versions stored signatures with their secrets, which `known.toml` must not repeat.
+    // A stored signature may have a secret, which `known.toml` must not repeat.
     (0..plan.cells.len()).for_each(|at| seen::add(&plan.scenario(at), None, None));
     let kept = tally.groups.values().filter_map(|it| it.kept.as_ref());
     kept.flat_map(|it| results::RunDir::open(&it.folder)).for_each(|it| seen::add_run(&it));
@@ -215,9 +215,6 @@ fn add_up(
             }
             Line::Exercised(exercised) => tally.add_exercised(exercised),
             Line::Memory(memory) => tally.add_earlier(memory),
-            Line::Earlier { failures } => {
-                tally.add_earlier(super::store::compat::memory_of(failures))
-            }
             Line::Unknown => {}
         })?;
     }

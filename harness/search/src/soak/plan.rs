@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
+use cluster::host::release::SCHEDULE;
 use cluster::nemesis::schedule::heuristics::{Heuristic, OFF};
 use judge::triage::known::PlannedBug;
 use judge::triage::night::{CellSetting, Setting};
@@ -84,6 +85,9 @@ pub struct Plan {
     /// The build on which failed runs are repeated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub base: Option<PlannedBase>,
+    /// The [`SCHEDULE`] that maps its seeds to runs; 0 if it is unknown.
+    #[serde(default)]
+    pub schedule: u32,
     /// Whether the user chose the search.
     #[serde(skip)]
     pub is_search_given: bool,
@@ -278,6 +282,7 @@ impl Plan {
             known_bugs: Vec::new(),
             alarms: BTreeSet::new(),
             base: None,
+            schedule: SCHEDULE,
             is_search_given: false,
             began_unix_ms,
         }

@@ -18,10 +18,10 @@
 //! ```
 
 pub(crate) mod code_coverage;
-pub(crate) mod compat;
 pub(crate) mod earlier;
 pub(crate) mod folders;
 pub mod log;
+mod migrate;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
@@ -100,16 +100,16 @@ pub struct FirstFailure {
     pub run: u64,
     pub violated: Vec<String>,
     /// The signature of its group.
-    pub signature: Option<Signature>,
+    pub signature: Signature,
     /// Its kept run directory.
     pub record: PathBuf,
 }
 
-/// A kind of failure. The signature is `None` for a record without causes.
+/// A kind of failure.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Kind {
     status: KnownStatus,
-    signature: Option<Signature>,
+    signature: Signature,
 }
 
 /// The directory in which a run is kept.
@@ -169,7 +169,9 @@ impl Store {
                 || requested.cells.iter().zip(&plan.cells).all(|(now, it)| now.resumes(it));
             let has_other_search =
                 requested.is_search_given && plan.searches().ne(requested.searches());
-            let is_over = has_ended || !has_same_cells() || has_other_search;
+            // Under another schedule, its failed seeds would pass without a fix.
+            let has_other_schedule = plan.schedule != requested.schedule;
+            let is_over = has_ended || !has_same_cells() || has_other_search || has_other_schedule;
             // A stopped soak has reported its result, so it matters only while it has time left.
             let state = Reported::read(&folder).map(|reported| reported.state);
             let is_reported = state.as_deref().is_some_and(|state| state != "running");
@@ -261,9 +263,6 @@ impl Store {
             Line::Inquiry(inquiry) => tally.add_attribution(inquiry),
             Line::Exercised(exercised) => tally.add_exercised(exercised),
             Line::Memory(memory) => tally.add_earlier(memory),
-            Line::Earlier { failures } => {
-                tally.add_earlier(super::store::compat::memory_of(failures))
-            }
             Line::Unknown => {}
         };
 
@@ -403,8 +402,7 @@ impl Store {
         };
 
         // The fields that differ at one fence are shrunk once.
-        let is_field =
-            |it: &FirstFailure| it.signature.as_ref().is_some_and(|it| it.is_of(judge::REPLICAS));
+        let is_field = |it: &FirstFailure| it.signature.is_of(judge::REPLICAS);
         let mut firsts = Vec::from_iter(unaccepted.filter_map(first));
         firsts.dedup_by(|next, kept| {
             !record.last_burst.is_empty() && is_field(next) && is_field(kept)
@@ -416,9 +414,7 @@ impl Store {
     fn register_kept(&mut self, record: &Record) {
         let Some(folder) = record.kept.as_deref().and_then(Path::parent) else { return };
         for Kind { status, signature } in self.kinds_of(record) {
-            if let Some(signature) = signature {
-                self.folders.entry((status, signature)).or_insert_with(|| folder.to_owned());
-            }
+            self.folders.entry((status, signature)).or_insert_with(|| folder.to_owned());
         }
         self.occupied.insert(folder.to_owned());
     }
@@ -435,8 +431,7 @@ impl Store {
 
         let kinds = self.kinds_of(record);
         let is_new = |it: &&StoredFinding| {
-            kinds
-                .contains(&Kind { status: KnownStatus::New, signature: Some(it.signature.clone()) })
+            kinds.contains(&Kind { status: KnownStatus::New, signature: it.signature.clone() })
         };
         record.causes.iter().filter(is_new).any(differs)
             && self.kept_bytes + size_of(run.path()) <= self.keep_max / 2
@@ -454,7 +449,7 @@ impl Store {
         };
         let parts = record.acceptance(self.tally.known(), name).parts.into_iter();
         let mut kinds = Vec::from_iter(
-            parts.map(|it| Kind { status: status(it.entry), signature: it.signature().cloned() }),
+            parts.map(|it| Kind { status: status(it.entry), signature: it.signature().clone() }),
         );
         let mut seen = BTreeSet::new();
         kinds.retain(|it| seen.insert(it.clone()));
@@ -467,15 +462,14 @@ impl Store {
     /// failures, the run gets a new directory. That directory is named after the violated checks,
     /// and numbered if the name is taken.
     fn place(&self, record: &Record) -> Destination {
-        let kept_in = |Kind { status, signature }: &Kind| match signature {
-            Some(signature) => self.folders.get(&(*status, signature.clone())).cloned(),
-            None => Some(folder_of(record, *status)).filter(|it| self.occupied.contains(it)),
+        let kept_in = |Kind { status, signature }: &Kind| {
+            self.folders.get(&(*status, signature.clone())).cloned()
         };
         let mut kinds = self.kinds_of(record);
         let usual = kinds.first().and_then(kept_in);
         let split = record.experiment.as_ref().filter(|it| it.has_stayed).map(|it| &it.signature);
         kinds.retain(|kind| {
-            let splits_group = split.is_some() && kind.signature.as_ref() == split;
+            let splits_group = split == Some(&kind.signature);
             kept_in(kind).is_none() || splits_group
         });
         let Some(Kind { status, .. }) = kinds.first() else {
@@ -592,7 +586,7 @@ impl Store {
 
         if !is_sample
             && let Ok(run) = RunDir::open(&target)
-            && let Ok(mut verdict) = RunVerdict::read(&run.verdict())
+            && let Ok(mut verdict) = judge::stored_verdict(&run)
         {
             // Neither write is essential: the log records the failure, and `whitewater report` can
             // regenerate the HTML report.

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use cluster::nemesis;
 use judge::signature::Signature;
 use judge::triage::comparison::Objection;
-use judge::triage::finding::{Failure, StoredFinding};
+use judge::triage::finding::StoredFinding;
 use judge::triage::known::{Acceptance, Day, Known, Part};
 use judge::triage::memory::Memory;
 use judge::triage::night::{CellSetting, Night, Run, RunKind, Source};
@@ -303,17 +303,6 @@ impl Tally {
         numbers.find(|it| plan.cell_of(*it) == cell && plan.is_in_shard(*it))
     }
 
-    /// The failure of a finding. An older record has only the names of its checks.
-    fn identify(&self, record: &Record, part: Part<'_>, cell_name: &str) -> Failure {
-        match part.cause {
-            Some(cause) => self.known().identify(cause, cell_name),
-            None => Failure {
-                signature: record.violated.join(", ").into(),
-                entries: Vec::from_iter(part.entry),
-            },
-        }
-    }
-
     /// Passes a run on to triage.
     fn observe(
         &mut self,
@@ -322,8 +311,9 @@ impl Tally {
         source: Source,
         cell_name: &str,
     ) {
-        let failures =
-            Vec::from_iter(acceptance.parts.iter().map(|it| self.identify(record, *it, cell_name)));
+        let failures = Vec::from_iter(
+            acceptance.parts.iter().map(|it| self.known().identify(it.cause, cell_name)),
+        );
         let unnamed = failures.iter().zip(&acceptance.parts).filter(|(it, _)| !it.is_known());
         let is_incomplete = record.cut_short || record.verdict == Overall::Unknown;
         let faults = record.faults.as_ref().map(FaultTally::total).unwrap_or_default();
@@ -353,10 +343,8 @@ impl Tally {
             is_decided,
             observation,
         };
-        let findings = failures
-            .into_iter()
-            .zip(&acceptance.parts)
-            .filter_map(|(it, part)| Some((it, part.cause?)));
+        let findings =
+            failures.into_iter().zip(&acceptance.parts).map(|(it, part)| (it, part.cause));
         self.night.add(Run { number: record.run, origin: record.origin(), kind }, findings);
     }
 
@@ -382,14 +370,12 @@ impl Tally {
         let (run, cell) = (record.run, record.cell);
         let mut by_group: BTreeMap<GroupKey, Vec<Part<'_>>> = BTreeMap::new();
         for &part in &acceptance.parts {
-            by_group.entry(GroupKey::of(record, part)).or_default().push(part);
+            by_group.entry(GroupKey::of(part)).or_default().push(part);
         }
 
         if let Some(suspicions) = &mut self.suspicions {
-            for GroupKey { signature, is_known, .. } in by_group.keys() {
-                signature.iter().for_each(|it| {
-                    suspicions.raise(run, it, record.suspects.as_deref(), *is_known)
-                });
+            for GroupKey { signature, is_known } in by_group.keys() {
+                suspicions.raise(run, signature, record.suspects.as_deref(), *is_known);
             }
         }
 
@@ -399,13 +385,13 @@ impl Tally {
             let expiry =
                 |it: &&Part<'_>| it.entry.map(|entry| self.known().failure[entry].expiry());
             let part = *parts.iter().min_by_key(expiry).unwrap_or(&parts[0]);
-            let failure = self.identify(record, part, cell_name);
+            let failure = self.known().identify(part.cause, cell_name);
 
             // The group is described by its own finding, which may not be the run's first.
-            let reason = part.cause.map_or(record.shown_reason(), |it| it.shown_reason()).clone();
+            let reason = part.cause.shown_reason().clone();
             let record = &Record { reason, masked_reason: None, ..record.clone() };
             let group = self.groups.entry(key).or_insert_with(|| Group::new(record));
-            for cause in parts.iter().filter_map(|it| it.cause) {
+            for cause in parts.iter().map(|it| it.cause) {
                 *group.steps.entry(cause.common_steps().clone()).or_default() += 1;
             }
             if let Some(kept) = &record.kept
@@ -454,7 +440,7 @@ impl Tally {
             group.checks.extend(record.violated.iter().filter(has_same_status).cloned());
             let same_status =
                 acceptance.parts.iter().filter(|it| it.entry.is_some() == part.entry.is_some());
-            group.signatures.extend(same_status.filter_map(|it| it.signature().cloned()));
+            group.signatures.extend(same_status.map(|it| it.signature().clone()));
         }
 
         if added.is_empty() {
@@ -462,7 +448,7 @@ impl Tally {
         }
 
         self.failed_branches.extend(record.origin.clone().map(|it| (run, it)));
-        self.count_entries(record, &added, cell_name);
+        self.count_entries(&added, cell_name);
 
         if let Some(cell) = self.cells.get_mut(cell) {
             for check in &record.violated {
@@ -474,18 +460,18 @@ impl Tally {
     }
 
     /// Counts a run for every entry that matches one of these findings.
-    fn count_entries(&mut self, record: &Record, parts: &[Part<'_>], cell_name: &str) {
+    fn count_entries(&mut self, parts: &[Part<'_>], cell_name: &str) {
         let mut matched: BTreeMap<usize, BTreeSet<&Signature>> = BTreeMap::new();
         for &part in parts {
             for entry in
-                self.identify(record, part, cell_name).entries.into_iter().chain(part.entry)
+                self.known().identify(part.cause, cell_name).entries.into_iter().chain(part.entry)
             {
-                matched.entry(entry).or_default().extend(part.signature());
+                matched.entry(entry).or_default().insert(part.signature());
             }
 
             if let Part {
                 entry: Some(entry),
-                cause: Some(StoredFinding { signature, text: Some(text), .. }),
+                cause: StoredFinding { signature, text: Some(text), .. },
             } = part
             {
                 self.accepted
@@ -528,7 +514,7 @@ impl Tally {
     pub fn omitted_for(&self, key: &GroupKey) -> BTreeMap<String, u64> {
         let mut all = BTreeMap::new();
         for (Omission { signature, fault }, runs) in self.cells.iter().flat_map(|it| &it.omitted) {
-            if key.signature.as_ref() == Some(signature) {
+            if key.signature == *signature {
                 *all.entry(fault.clone()).or_default() += runs;
             }
         }
@@ -566,10 +552,7 @@ impl Tally {
             .groups
             .iter_mut()
             .filter(|(_, it)| is_of_experiment || it.failures.contains_key(&shrink_result.run));
-        let is_own = |key: &GroupKey| match &key.signature {
-            Some(signature) => shrink_result.signature.as_ref() == Some(signature),
-            None => key.violated == shrink_result.violated,
-        };
+        let is_own = |key: &GroupKey| key.signature == shrink_result.signature;
         let Some((_, group)) = groups.find(|(key, _)| is_own(key)) else { return };
         if group
             .shrunk
@@ -592,9 +575,8 @@ impl Tally {
 
     /// Whether only the comparison with a base decides on a group's failures.
     pub fn is_left_to_base(&self, group: &Group) -> bool {
-        let first = group.failures.values().next().filter(|it| it.entry.is_none());
-        self.suspicions.is_some()
-            && first.is_some_and(|it| group.signatures.contains(&it.failure.signature))
+        let first = group.failures.values().next();
+        self.suspicions.is_some() && first.is_some_and(|it| it.entry.is_none())
     }
 
     /// Whether an entry of the known failures has expired.

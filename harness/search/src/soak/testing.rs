@@ -18,6 +18,7 @@ pub const DEFAULTS: Criteria = Criteria { undecided_max: 0.01, runs_min: 0, allo
 
 /// A record with this verdict and these violated checks.
 pub fn record(run: u64, verdict: Overall, violated: &[&str]) -> Record {
+    let cause = |it: &&str| StoredFinding { signature: (*it).into(), ..StoredFinding::default() };
     Record {
         run,
         origin: None,
@@ -39,7 +40,7 @@ pub fn record(run: u64, verdict: Overall, violated: &[&str]) -> Record {
         system: "1.0".to_owned(),
         verdict,
         violated: violated.iter().map(|name| (*name).to_owned()).collect(),
-        causes: Vec::new(),
+        causes: violated.iter().map(cause).collect(),
         further: Vec::new(),
         suspects: None,
         experiment: None,
@@ -119,6 +120,7 @@ pub fn summary() -> Summary {
         let mut record = record(run, verdict, violated);
         record.cell = plan.cell_of(run);
         record.reason = if violated.is_empty() { String::new() } else { format!("a | b <{run}") };
+        record.causes.iter_mut().for_each(|it| it.reason.clone_from(&record.reason));
         record.kept = (run == 9).then(|| "failures/linearizable/9".into());
         if run == 13 {
             record.undecided = vec!["vacuity".to_owned()];
@@ -128,7 +130,7 @@ pub fn summary() -> Summary {
     tally.add_shrink_result(ShrinkResult {
         run: 7,
         violated: vec!["linearizable".to_owned()],
-        signature: None,
+        signature: "linearizable".into(),
         runs: 3,
         failed: 3,
         shrunk: Some("failures/linearizable/shrunk.toml".into()),

@@ -10,7 +10,7 @@ use std::io::{self, BufRead, BufReader, Write};
 
 use cluster::manifest::Manifest;
 use results::message_log::{Fate, MessageRecord};
-use results::{FaultOp, RunDir, RunVerdict, compressed, trace_file};
+use results::{FaultOp, RunDir, compressed, trace_file};
 use serde_json::{Value as Json, json};
 
 /// The nominal length of a message's slice, in microseconds. Slices of one row must not overlap.
@@ -65,7 +65,7 @@ fn us(ns: u64) -> f64 {
 pub fn write(run: &RunDir, manifest: &Manifest, out: &mut dyn Write) -> io::Result<()> {
     write!(out, "{{\"displayTimeUnit\":\"ms\",\"traceEvents\":[")?;
     let mut trace = Trace { out, is_first: true };
-    let checks = RunVerdict::read(&run.verdict()).map(|it| it.checks).unwrap_or_default();
+    let checks = judge::stored_verdict(&run).map(|it| it.checks).unwrap_or_default();
     let (run, group) = &trace_file::shown_group(run, &checks);
     let role = group.as_ref().map_or("role".to_owned(), |group| format!("role in {group}"));
     // Processes count from 1: nodes, then clients, then faults.

@@ -18,7 +18,7 @@ use results::scenario::Overrides;
 use results::timeline::Subject;
 use results::timeline::merged::{self, Entry, Filter, Kind};
 use results::trace_file::shown_group;
-use results::{CheckVerdict, RunDir, RunVerdict, Span, exit_code};
+use results::{CheckVerdict, RunDir, Span, exit_code};
 use search::frontend::usage;
 use search::replay::Replay;
 use search::run::page::verdict_of;
@@ -133,7 +133,7 @@ fn of_group(
         return group.ok_or_else(|| format!("unknown group {name:?}: this run has {groups:?}"));
     }
 
-    let checks = RunVerdict::read(&run.verdict()).map(|it| it.checks).unwrap_or_default();
+    let checks = judge::stored_verdict(&run).map(|it| it.checks).unwrap_or_default();
     let (run, group) = shown_group(run, &checks);
     if let Some(group) = group.filter(|_| filter.kinds.contains(&Kind::Trace)) {
         output::print_note(&format!("trace events are those of Raft group {group} (--group)"));

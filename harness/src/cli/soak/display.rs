@@ -143,6 +143,7 @@ pub fn print(summary: &Summary, folder: &Path, format: Format) {
         Format::Text => output::print(result(summary, folder)),
     }
     annotate(summary, folder);
+    summary.text_mismatches.iter().for_each(|note| output::print_note(note));
 
     if let Some(names) = cluster::secrets::seen::all().names() {
         output::print_note(&format!(
@@ -290,8 +291,10 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
     group.remarks.iter().for_each(|it| page.item(0, (BOLD, "rejected"), TEXT_AT, it));
     group.splits.iter().for_each(|it| page.item(0, (BOLD, "split"), TEXT_AT, &other_needs(it)));
     group.follows.iter().for_each(|it| page.item(0, (BOLD, "follows"), TEXT_AT, &it.to_string()));
-    for other in
-        summary.groups.iter().filter(|it| it.is_further_path() && it.follows == group.signature)
+    for other in summary
+        .groups
+        .iter()
+        .filter(|it| it.is_further_path() && it.follows.as_ref() == Some(&group.signature))
     {
         page.item(0, (BOLD, "with"), TEXT_AT, &other.title);
     }

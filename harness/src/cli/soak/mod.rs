@@ -273,6 +273,7 @@ fn prepare(arguments: &Arguments, known: Known) -> Result<Soak, String> {
 
     let requested = Plan {
         format: PLAN_FORMAT,
+        schedule: cluster::host::release::SCHEDULE,
         first_seed: first_seed.unwrap_or_else(machine::fresh_seed),
         is_seed_given: first_seed.is_some(),
         runs: arguments.runs,

@@ -9,8 +9,8 @@ use std::ops::Range;
 
 use super::java::Trace;
 use super::{
-    FATAL, GAP, SIGNALS, ends_traceback, is_exception, is_frame, locate_crash, locate_last_report,
-    panic_at, with_root_cause,
+    FATAL, GAP, SIGNALS, ends_traceback, is_exception, is_frame, locate_crash, panic_at,
+    with_root_cause,
 };
 use crate::host::ansi::without_colours;
 
@@ -77,7 +77,7 @@ fn starts_with_any(text: &str, prefixes: &[&str]) -> bool {
     prefixes.iter().any(|prefix| text.starts_with(prefix))
 }
 
-fn plain(log: &[String]) -> Vec<String> {
+pub(super) fn plain(log: &[String]) -> Vec<String> {
     log.iter().map(|line| without_colours(line).into_owned()).collect()
 }
 
@@ -89,13 +89,6 @@ pub fn identify(log: &[String]) -> Option<String> {
         Some(trace) => trace.identity(&lines),
         None => identity(&lines, &located),
     })
-}
-
-/// What earlier versions made of a log, whose known failures must still match. They named a Java
-/// exception by its wrapper.
-pub fn released(log: &[String]) -> Option<String> {
-    let lines = plain(log);
-    Some(identity(&lines, &locate_last_report(&lines)?))
 }
 
 /// Whether a log ends with a panic, an assertion or a report that names this function. Any other
@@ -153,14 +146,11 @@ pub fn previous_message(log: &[String], message: &str) -> Option<String> {
 /// Identifies the crash whose report begins at the first line. `None` if no report begins there.
 pub fn identify_first(log: &[String]) -> Option<String> {
     let lines = plain(log);
-    let trace = lines.first().and_then(|_| Trace::at(&lines, 0));
-    trace.map(|it| it.identity(&lines)).or_else(|| released_first(log))
-}
-
-/// Like [`released`], for [`identify_first`].
-pub fn released_first(log: &[String]) -> Option<String> {
-    let lines = plain(log);
     let first = lines.first()?;
+    if let Some(trace) = Trace::at(&lines, 0) {
+        return Some(trace.identity(&lines));
+    }
+
     let is_crash = || {
         is_exception(first) || [SIGNALS, FATAL, &["panic: "]].iter().any(|it| has_any(first, it))
     };

@@ -250,7 +250,7 @@ fn is_severe(record: &str, line: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{excerpt, identify, released};
+    use super::super::{excerpt, identify};
     use super::*;
 
     const WRAPPED: &str = "java.util.concurrent.ExecutionException: a.Gap\n\tat java.base/java.util.Future.get(F.java:1)\n\
@@ -304,16 +304,6 @@ mod tests {
             let found = identity(&format!("{closing}{end}"));
             assert!(found.as_ref().is_some_and(|it| it.contains(expected)), "{found:?}");
         }
-    }
-
-    #[test]
-    fn the_released_identity_is_that_of_the_wrapper() {
-        let log = excerpt(&WRAPPED.replace("FRAMES", ""));
-        assert!(
-            released(&log)
-                .unwrap()
-                .starts_with("java.util.concurrent.ExecutionException: a.Gap in a.Main.main")
-        );
     }
 
     #[test]

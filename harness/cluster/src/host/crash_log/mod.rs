@@ -19,7 +19,7 @@ use crate::host::ansi::without_colours;
 pub use fatal::{has_crashed, is_crash};
 pub use identity::{
     LAST_LINE, continues, identify, identify_first, identify_plain, is_distinctive, last_of_chain,
-    previous_message, released, released_first,
+    previous_message,
 };
 pub use memory_fault::{is_memory_fault, signal_of};
 pub use race::{MUTEX_MISUSE, RACE, Race};
@@ -116,7 +116,7 @@ pub fn shows_defect(log: &[String]) -> bool {
     let markers = PANICS.iter().map(|(marker, _)| marker).chain(SIGNALS);
     let is_report =
         |line: &String| is_uncaught(line) || markers.clone().any(|it| line.contains(it));
-    released(log).is_some() && log.iter().any(is_report)
+    locate_last_report(&identity::plain(log)).is_some() && log.iter().any(is_report)
 }
 
 /// The cause of the exit, on one line: the crash message, or else the last message.

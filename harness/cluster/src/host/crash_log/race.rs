@@ -38,8 +38,6 @@ const UNKNOWN: &str = "an unknown function";
 pub struct Race {
     /// The kind of bug, with the product's innermost function of each stack.
     pub cause: String,
-    /// For a race: `between F and G`, with the names that earlier versions chose.
-    pub released: Option<String>,
     /// The report, up to the end of those stacks.
     pub stacks: Vec<String>,
 }
@@ -76,7 +74,7 @@ impl Race {
         if let Some(misuse) = MISUSES.iter().find(|it| lines[0].contains(**it)) {
             let (frames, end) = stack_after(&bare, 0);
             let cause = format!("{MUTEX_MISUSE} in {} ({misuse})", name(&frames));
-            return Some(Race { cause, released: None, stacks: lines[..end].to_vec() });
+            return Some(Race { cause, stacks: lines[..end].to_vec() });
         }
 
         let (mut accesses, mut end) = ([Vec::new(), Vec::new()], 1);
@@ -86,19 +84,17 @@ impl Race {
         }
 
         (end > 1).then(|| Race {
-            cause: format!("{RACE} {}", between(&accesses, name)),
-            released: Some(between(&accesses, released_name)),
+            cause: format!("{RACE} {}", between(&accesses)),
             stacks: lines[..end].to_vec(),
         })
     }
 }
 
-/// The words that follow the banner in a finding. Known failures may quote the released ones.
+/// The words that follow the banner in a finding.
 impl std::fmt::Display for Race {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match &self.released {
-            Some(released) if self.cause.ends_with(released) => f.write_str(released),
-            Some(released) => write!(f, "{released}, that is, a {}", self.cause),
+        match self.cause.strip_prefix(RACE) {
+            Some(functions) => f.write_str(functions.trim_start()),
             None => write!(f, "is a {}", self.cause),
         }
     }
@@ -112,7 +108,7 @@ fn stack_after(lines: &[&str], heading: usize) -> (Vec<Frame>, usize) {
 }
 
 /// The names are sorted, since either access may come first.
-fn between(accesses: &[Vec<Frame>; 2], name: fn(&[Frame]) -> String) -> String {
+fn between(accesses: &[Vec<Frame>; 2]) -> String {
     let mut names = accesses.each_ref().map(|it| truncate(&name(it), NAME_CHARS));
     names.sort();
     format!("between {}", names.join(" and "))
@@ -128,10 +124,6 @@ fn name(frames: &[Frame]) -> String {
         }
         _ => own.distinct_name(),
     }
-}
-
-fn released_name(frames: &[Frame]) -> String {
-    frames.iter().min_by_key(|it| it.is_listed).map_or(UNKNOWN, |it| &it.name).to_owned()
 }
 
 /// Whether the line is like `Previous write of size 4 at 0x7b by thread T1:`.
@@ -216,17 +208,16 @@ Goroutine 8 (running) created at:
 
     #[test]
     fn a_native_frame_is_told_by_its_file_and_a_lambda_by_its_number_or_line() {
-        for (frame, expected, released) in [
-            ("boost::put() /usr/include/boost/a.hpp:3 (a", "append", "boost::put"),
-            ("adler <null> (libz.so.1", "append", "adler"),
-            ("core::Log::add() /db/library/a.cc:3 (a", "core::Log::add", "append"),
-            ("operator() /db/a.cc:18 (a", "a.cc:operator@18", "operator"),
-            ("a::{{closure}} /db/a.rs:9:5 (a", "a.rs:a::{{closure}}@9", "a::{{closure}}"),
-            ("a()::$_1::operator()() const /a.cc:3 (a", "a::$_::operator@1", "a::$_1::operator"),
+        for (frame, expected) in [
+            ("boost::put() /usr/include/boost/a.hpp:3 (a", "append"),
+            ("adler <null> (libz.so.1", "append"),
+            ("core::Log::add() /db/library/a.cc:3 (a", "core::Log::add"),
+            ("operator() /db/a.cc:18 (a", "a.cc:operator@18"),
+            ("a::{{closure}} /db/a.rs:9:5 (a", "a.rs:a::{{closure}}@9"),
+            ("a()::$_1::operator()() const /a.cc:3 (a", "a::$_::operator@1"),
         ] {
             let found = race(&TSAN.replace("memcpy <null> (a", frame)).unwrap();
             assert_eq!(found.cause, format!("data race between {expected} and db::Table::get"));
-            assert!(found.released.unwrap().split(' ').any(|it| it == released), "{frame}");
         }
     }
 

@@ -361,9 +361,6 @@ impl RecoveryWait {
             probes: self.probes,
             late_probes: self.late_probes,
             is_extended: self.is_extended,
-            were_all_running: nodes
-                .iter()
-                .all(|node| node.process != Process::None || node.has_completed),
             absences: Box::new(nodes.absences()),
             answers: answers.nodes.clone().unwrap_or_default(),
             refusing: answers.refusals.suspects(),

@@ -276,24 +276,20 @@ impl Recorder {
             Note::Commands(results) => manifest.internal.commands = Some(results),
 
             Note::Service(service) => {
-                if let Some(recorded) = &mut manifest.internal.service {
-                    let client_log_bytes =
-                        self.run_dir.client_log().metadata().ok().map(|it| it.len());
-                    // These fields come from `Note::Recovery`.
-                    let Service {
-                        unmet, lagging, down, is_late, were_all_running, absences, ..
-                    } = std::mem::take(recorded);
-                    *recorded = Service {
-                        unmet,
-                        lagging,
-                        down,
-                        is_late,
-                        were_all_running,
-                        absences,
-                        client_log_bytes,
-                        ..service
-                    };
-                }
+                let recorded = &mut manifest.internal.service;
+                let client_log_bytes = self.run_dir.client_log().metadata().ok().map(|it| it.len());
+                // These fields come from `Note::Recovery`.
+                let Service { unmet, lagging, down, is_late, absences, .. } =
+                    std::mem::take(recorded);
+                *recorded = Service {
+                    unmet,
+                    lagging,
+                    down,
+                    is_late,
+                    absences,
+                    client_log_bytes,
+                    ..service
+                };
             }
 
             Note::Unfired(why) => manifest.unsupported_triggers.push(why),
@@ -309,13 +305,11 @@ impl Recorder {
                 if let Some(leader) = recovery.byzantine_leader {
                     manifest.byzantine_leader = Some(leader);
                 }
-                if let Some(service) = &mut manifest.internal.service {
-                    (service.lagging, service.nodes) = (recovery.lagging, recovery.answers);
-                    (service.absences, service.refusing) = (recovery.absences, recovery.refusing);
-                    (service.unmet, service.down) = (recovery.failures, recovery.down);
-                    service.is_late = recovery.is_extended;
-                    service.were_all_running = recovery.were_all_running;
-                }
+                let service = &mut manifest.internal.service;
+                (service.lagging, service.nodes) = (recovery.lagging, recovery.answers);
+                (service.absences, service.refusing) = (recovery.absences, recovery.refusing);
+                (service.unmet, service.down) = (recovery.failures, recovery.down);
+                service.is_late = recovery.is_extended;
                 manifest.recovery = Some(results::manifest::Recovery {
                     waited_ns: recovery.waited,
                     limit_ns: recovery.limit,

@@ -142,10 +142,8 @@ mod tests {
     use checker::history::{History, Point};
     use checker::model::{ModelKind, ModelSpec};
     use checker::verdict::Verdict;
-    use results::{Check, CheckVerdict};
 
     use super::*;
-    use crate::compat::anomaly_name;
 
     /// A read, write or cas that observes `seen` and writes `new`. 0 stands for null.
     fn op(seen: Option<i64>, new: Option<i64>, span: [u64; 2]) -> Operation {
@@ -205,8 +203,8 @@ mod tests {
             let found = check(&[vec![write(94, [0, 1])], rest].concat()).unwrap();
             let (name, headline) = of(&found, Some(&Value::Null), Some(3));
             assert_eq!(headline, expected);
-            let stored = Check::new("linearizable", CheckVerdict::Violation, headline);
-            assert_eq!(name, anomaly_name(&stored), "a stored verdict has the same signature");
+            let stem = name.split('-').next().unwrap();
+            assert!(name == "other" || headline.to_lowercase().contains(stem), "{name}");
             assert!(of(&found, None, None).1.starts_with("Not linearizable on k1: "));
         }
     }

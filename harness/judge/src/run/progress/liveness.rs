@@ -6,7 +6,7 @@
 //! is a violation only if neither the host, the test nor the system's design can be the cause.
 
 use cluster::manifest::LivenessFailure::{self, UnresponsiveNode};
-use cluster::manifest::{Manifest, Service, Silence, UnfinishedStep};
+use cluster::manifest::{Manifest, Silence, UnfinishedStep};
 use cluster::nemesis::schedule::heuristics::Heuristic;
 use protocol::NodeId;
 use results::evidence::Evidence;
@@ -18,17 +18,13 @@ use serde_json::json;
 pub use super::shortfall::Shortfall;
 use super::wait::{later_wait, why_undecided};
 use super::{QUOTED_MAX, Report, Scope, Symptom};
-use crate::compat;
 use crate::finding::Finding;
 use crate::run::activity::Activity;
 
 /// The check that a healed cluster makes progress.
 pub const LIVENESS: &str = "liveness";
 
-/// A field of the check's evidence, set if every node was running at the end of the recovery.
-pub const WERE_ALL_RUNNING: &str = "were_all_running";
-
-/// A field of its evidence, set if the only symptom is a recovery after the limit.
+/// A field of the check's evidence, set if the only symptom is a recovery after the limit.
 pub const IS_LATE: &str = "is_late";
 
 /// The symptoms after the last heal.
@@ -49,7 +45,7 @@ pub fn report(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) -
     symptoms.extend(manifest.silences().filter_map(|it| silent(manifest, recovery, it)));
 
     // Such an outage would explain every timeout, and nothing else may show that a node hangs.
-    let down = Vec::from_iter(manifest.internal.service.iter().flat_map(|it| &it.down));
+    let down = Vec::from_iter(&manifest.internal.service.down);
     let is_lost = manifest.internal.quorum.iter().any(|it| it.is_lost(&down));
     if !recovery.unmet.is_empty() && (is_lost || manifest.is_refusing()) {
         for node in manifest.deadlocked().filter(|it| !manifest.refusing().contains(it)) {
@@ -73,8 +69,8 @@ pub fn report(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) -
         ));
     }
 
-    let is_only_ready = manifest.internal.commands.is_some()
-        && manifest.internal.service.as_ref().is_none_or(|it| it.served_again.is_empty());
+    let is_only_ready =
+        manifest.internal.commands.is_some() && manifest.internal.service.served_again.is_empty();
     let what = if is_only_ready { "all nodes were ready" } else { "progress" };
     let reason = format!("{what} {waited_s:.2} s after the last heal");
     Report { symptoms, ..Check::new(LIVENESS, CheckVerdict::Valid, reason).into() }
@@ -82,10 +78,7 @@ pub fn report(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) -
 
 /// The conditions that the coordinator awaited in vain. Those of single nodes come last.
 fn unmet(manifest: &Manifest, activity: &Activity, recovery: &Recovery) -> Vec<Symptom> {
-    let service = manifest.internal.service.clone().unwrap_or_else(|| Service {
-        lagging: compat::lagging_nodes(&recovery.unmet),
-        ..Service::default()
-    });
+    let service = &manifest.internal.service;
     let first = recovery.unmet.len().saturating_sub(service.lagging.len());
     let mut symptoms = Vec::new();
     if first > 0 {
@@ -154,9 +147,7 @@ fn silent(manifest: &Manifest, recovery: &Recovery, silence: &Silence) -> Option
         return Some(Symptom { needs_quorum: !is_own_fault, ..symptom });
     }
 
-    let were_all_running = manifest.exits.iter().all(|it| Some(it.time) < manifest.times.healed_at);
-    let found =
-        hung(&silence.node, reason).with_details(json!({ WERE_ALL_RUNNING: were_all_running }));
+    let found = hung(&silence.node, reason);
     Some(Symptom { needs_quorum: !is_own_fault, ..Symptom::new(manifest, scope, found) })
 }
 
@@ -224,23 +215,15 @@ fn stuck(
         Some(why) => format!("{what}, but {why}: {unmet}"),
     };
 
-    let mut details = json!(recovery);
-    if manifest.internal.service.as_ref().is_some_and(|it| it.were_all_running) {
-        details[WERE_ALL_RUNNING] = true.into();
-    }
-    // An old run recorded only the sentences.
-    let anomaly = LivenessFailure::anomaly(failures).unwrap_or_else(|| {
-        compat::anomaly_name(&Check::new(LIVENESS, CheckVerdict::Violation, unmet))
-    });
     let evidence = update!(Evidence {
-        anomaly: is_proven.then_some(anomaly),
+        anomaly: LivenessFailure::anomaly(failures).filter(|_| is_proven),
         nodes: Vec::from_iter(node.cloned()),
         to_do: advice(manifest, is_proven),
         ..Evidence::default()
     });
 
     let scope = node.cloned().map_or(Scope::Cluster, Scope::Node);
-    let found = Finding::of_anomaly(LIVENESS, reason, evidence).with_details(details);
+    let found = Finding::of_anomaly(LIVENESS, reason, evidence).with_details(json!(recovery));
     let healed_at = manifest.times.healed_at.unwrap_or(0);
     Symptom {
         period: healed_at..=healed_at.saturating_add(recovery.waited_ns),
@@ -280,7 +263,8 @@ fn errors(activity: &Activity) -> String {
 mod tests {
     use std::time::Duration;
 
-    use cluster::manifest::Outcomes;
+    use cluster::manifest::LivenessFailure::{LaggingReplica, NoLeader};
+    use cluster::manifest::{BlindSpot, Outcomes, Service};
     use cluster::testing::manifest;
     use results::manifest::UnexpectedExit;
 
@@ -340,45 +324,22 @@ mod tests {
 
     #[test]
     fn a_lagging_replica_is_distinguished_from_an_outage() {
-        let check = |unmet: &[&str]| {
-            liveness(&update!(Manifest {
-                recovery: Some(recovery(unmet, 30, 600, 0)),
-                ..manifest()
-            }))
+        let check = |unmet: &[LivenessFailure], lagging: &[&str]| {
+            let mut manifest = manifest();
+            manifest.recovery = Some(recovery(&vec!["why"; unmet.len()], 30, 600, 0));
+            manifest.internal.service.unmet = unmet.to_vec();
+            manifest.internal.service.lagging = lagging.iter().map(|it| NodeId::new(it)).collect();
+            liveness(&manifest)
         };
-        let lags = "n3 has applied up to 39, but 40 was committed before the last heal";
-        let one = check(&[lags]);
+        let one = check(&[LaggingReplica], &["n3"]);
         assert!(one.headline().unwrap().contains("n3 did not catch up"), "{one:?}");
         assert!(one.detail().starts_with("n3 made no progress within"), "{one:?}");
-        let two = check(&["n2 does not answer `status`", lags]);
+        let two = check(&[UnresponsiveNode, LaggingReplica], &["n2", "n3"]);
         let nodes = two.findings().into_iter().flat_map(|it| Evidence::of(&it).nodes);
         assert_eq!(Vec::from_iter(nodes), ["n2", "n3"].map(NodeId::new));
-        let all = check(&["no node reports being the leader", lags]);
+        let all = check(&[NoLeader, LaggingReplica], &["n3"]);
+        assert_eq!(Evidence::of(&all).anomaly.unwrap(), "no-leader");
         assert!(all.reason.starts_with("no progress within"), "{all:?}");
-    }
-
-    #[test]
-    fn recorded_failures_name_the_anomaly_as_the_sentences_of_an_old_run_do() {
-        use LivenessFailure::{
-            LaggingReplica, Membership, NoLeader, NoProgress, UnansweredOperation,
-        };
-        let all = [
-            (UnresponsiveNode, "n2 does not answer `status`"),
-            (LaggingReplica, "n3 has applied up to 39"),
-            (UnansweredOperation, "none of 3 operations `read` was answered"),
-            (Membership, "the full membership could not be restored"),
-            (NoProgress, "0 operations were served"),
-            (NoLeader, "no node reports being the leader"),
-        ];
-        for count in 1..=all.len() {
-            let (unmet, sentences): (Vec<_>, Vec<_>) = all[..count].iter().copied().unzip();
-            let mut manifest = manifest();
-            manifest.recovery = Some(recovery(&sentences, 30, 600, 0));
-            let of_old_run = compat::anomaly_name(&liveness(&manifest));
-            let lagging = compat::lagging_nodes(&manifest.recovery.as_ref().unwrap().unmet);
-            manifest.internal.service = Some(Service { unmet, lagging, ..Service::default() });
-            assert_eq!(Evidence::of(&liveness(&manifest)).anomaly, Some(of_old_run));
-        }
     }
 
     #[test]
@@ -427,12 +388,7 @@ mod tests {
             [(9, 0), (0, failed)].map(|(ok, failed)| Outcomes { ok, observed: 0, failed });
         let kind = Kind { name: "write".into(), before_heal, after_heal, ..Kind::default() };
         let activity = Activity { kinds: vec![kind], ..Activity::default() };
-        let check = check(manifest, &activity, &Shortfall::of(manifest, &activity, true));
-        if check.verdict == CheckVerdict::Violation {
-            let stored = Check::new(LIVENESS, check.verdict, check.reason.clone());
-            assert_eq!(Evidence::of(&check).anomaly, Some(compat::anomaly_name(&stored)));
-        }
-        check.verdict
+        check(manifest, &activity, &Shortfall::of(manifest, &activity, true)).verdict
     }
 
     #[test]
@@ -440,11 +396,19 @@ mod tests {
         use CheckVerdict::{Unknown, Valid, Violation};
         let mut manifest =
             update!(Manifest { recovery: Some(recovery(&[], 30, 600, 0)), ..manifest() });
-        assert_eq!(after_failures(&manifest, 20), Valid, "an old run keeps its rule");
-        manifest.internal.service = Some(Service::default());
         assert_eq!([2, 3, 20].map(|it| after_failures(&manifest, it)), [Valid, Unknown, Violation]);
         manifest.scenario.workload = "tickets.toml".into();
         assert_eq!(after_failures(&manifest, 20), Unknown);
+    }
+
+    #[test]
+    fn commands_need_a_reply_after_the_last_heal_unless_replies_were_not_recorded() {
+        let mut manifest = manifest();
+        manifest.recovery = Some(recovery(&[], 30, 600, 0));
+        manifest.internal.commands.get_or_insert_default().worked = 1;
+        assert_eq!(after_failures(&manifest, 0), CheckVerdict::Unknown);
+        manifest.internal.service.blind_spots.insert(BlindSpot::Unrecorded);
+        assert_eq!(after_failures(&manifest, 0), CheckVerdict::Valid);
     }
 
     #[test]
@@ -457,7 +421,7 @@ mod tests {
             change(&mut service);
             manifest.times.ready = Some(start_s * 1_000_000_000);
             (manifest.internal.service, manifest.internal.commands) =
-                (Some(service), Some(Default::default()));
+                (service, Some(Default::default()));
             after_failures(&manifest, 5)
         };
         fn served(service: &mut Service) -> &mut Service {

@@ -18,7 +18,6 @@ use cluster::manifest::Manifest;
 use results::{Check, CheckVerdict, RunDir};
 
 use crate::finding::{Checked, Examined, Findings};
-pub use symptom::EXPLAINED_BY;
 use symptom::{Crashes, Scope, Symptom};
 
 /// The most errors or undecided symptoms that a reason quotes.

@@ -12,7 +12,6 @@ use results::evidence::{Evidence, Omitted};
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 
-use super::liveness::WERE_ALL_RUNNING;
 use super::wait::{is_settled, later_wait, why_undecided};
 use super::{Crashes, Report, Scope, Symptom};
 use crate::finding::{Examined, Finding};
@@ -31,7 +30,7 @@ struct Unserved {
 }
 
 impl Unserved {
-    /// An old run recorded only the first.
+    /// Without a list of keys, a problem concerns the comparison as a whole.
     fn all(comparison: &Json) -> Vec<Unserved> {
         let first = comparison["problem"].as_str().map(|problem| Unserved {
             node: None,
@@ -45,7 +44,7 @@ impl Unserved {
     fn finding(&self) -> Finding {
         let Unserved { node, key, problem, .. } = self;
         let reason = format!("{key} is still unavailable after the recovery limit: {problem}");
-        let evidence = json!({ UNANSWERED: true, "unserved": key, WERE_ALL_RUNNING: true });
+        let evidence = json!({ UNANSWERED: true, "unserved": key });
         let found =
             Finding::of_record(REPLICAS, Signature::new(REPLICAS, UNANSWERED), reason, evidence);
         Finding { keys: names(key), nodes: node.iter().cloned().collect(), ..found }.with_headline(
@@ -114,7 +113,7 @@ fn examined(comparison: &Json) -> Examined {
     }
 }
 
-/// The nodes of the workload `api` that never showed the last fence. An old run names only one.
+/// The nodes of the workload `api` that never showed the last fence.
 fn of_states(manifest: &Manifest, results: &StateResults) -> Vec<Symptom> {
     let mut ends =
         Vec::from_iter(results.unread.iter().map(|(node, end)| (Scope::Node(node.clone()), end)));
@@ -162,19 +161,6 @@ fn lagging(manifest: &Manifest, node: &NodeId, waited_ns: u64, reply: &str) -> S
         examined: Examined::UpTo { unexamined: 0, rest: format!("the last state of {node}") },
         ..Symptom::new(manifest, scope, found)
     }
-}
-
-/// The findings in the evidence of an earlier version's verdict.
-pub fn findings(evidence: &Json) -> Vec<Finding> {
-    let mut all = replicas::divergences(evidence);
-    if evidence[UNANSWERED] == true {
-        let (key, problem) =
-            (evidence["unserved"].clone(), evidence["problem"].as_str().unwrap_or_default().into());
-        let mut found = Unserved { node: None, key, problem, unavailable_at: None }.finding();
-        found.evidence.implied = evidence["implied"] == true;
-        all.push(found);
-    }
-    all.into_iter().map(|it| Finding { check: it.clone().unrecorded(), ..it }).collect()
 }
 
 #[cfg(test)]

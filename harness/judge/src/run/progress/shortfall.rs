@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 
 use cluster::manifest::LivenessFailure::{self, ClosedPort, RefusedOperation, UnresponsiveNode};
 use cluster::manifest::{
-    Absences, Manifest, Part, Periods, RefusingNode, Response, Responses, Service, Unhealthy,
+    Absences, BlindSpot, Manifest, Part, Periods, RefusingNode, Response, Responses, Service,
+    Unhealthy,
 };
 use cluster::words::plural;
 use protocol::NodeId;
@@ -44,10 +45,8 @@ impl Shortfall {
     /// `has_faults`: whether a fault took effect.
     pub fn of(manifest: &Manifest, activity: &Activity, has_faults: bool) -> Shortfall {
         let mut shortfall = Shortfall::default();
-        let (Some(service), Some(recovery)) = (&manifest.internal.service, &manifest.recovery)
-        else {
-            return shortfall;
-        };
+        let Some(recovery) = &manifest.recovery else { return shortfall };
+        let service = &manifest.internal.service;
 
         if manifest.internal.commands.is_none() {
             let parts = parts::of(manifest);
@@ -71,11 +70,12 @@ impl Shortfall {
         if shortfall.blamed.is_empty() && shortfall.undecided.is_empty() {
             // If no command ever worked, the run is vacuous instead.
             let had_worked = manifest.internal.commands.as_ref().is_some_and(|it| it.worked > 0);
+            let is_recorded = !service.blind_spots.contains(&BlindSpot::Unrecorded);
             if service.is_late {
                 shortfall.is_only_late = true;
                 shortfall
                     .add_undecided("the nodes served again only after the recovery limit".into());
-            } else if had_worked && has_faults && service.served_again.is_empty() {
+            } else if had_worked && has_faults && is_recorded && service.served_again.is_empty() {
                 let why = "no command both used a node and succeeded after the last heal";
                 shortfall.add_undecided(why.into());
             }

@@ -98,7 +98,6 @@ fn name_function(manifest: &Manifest, symptom: &mut Symptom, cause: &Stack, is_o
     };
 
     let found = &mut symptom.found;
-    let released = refined(found, &place(cause));
     if is_outage {
         let alike = all.filter(|it| it.obstacle == cause.obstacle && places.contains(&place(it)));
         symptom.culprits.extend(alike.map(|it| it.node.clone()));
@@ -107,8 +106,7 @@ fn name_function(manifest: &Manifest, symptom: &mut Symptom, cause: &Stack, is_o
         }
     }
 
-    let mut aliases = BTreeSet::from_iter(places.iter().map(|it| refined(found, it)));
-    aliases.insert(released);
+    let aliases = BTreeSet::from_iter(places.iter().map(|it| refined(found, it)));
     set_refinement(found, &name);
     found.aliases = aliases.into_iter().filter(|it| *it != found.signature).collect();
 }

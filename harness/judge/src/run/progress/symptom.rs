@@ -15,8 +15,8 @@ use results::marks::RunTimes;
 
 use crate::finding::{Checked, Examined, Finding};
 
-/// The field of a finding's evidence that names its cause, or is null. Earlier versions lack it.
-pub const EXPLAINED_BY: &str = "explained_by";
+/// The field of a finding's evidence that names its cause, or is null.
+const EXPLAINED_BY: &str = "explained_by";
 
 /// The nodes that a symptom concerns.
 #[derive(Clone, PartialEq, Eq)]
@@ -118,11 +118,11 @@ impl<'a> Crashes<'a> {
         overlapping.map(|(node, ..)| *node).collect()
     }
 
-    /// Whether crashes left no quorum. An old run does not say how many nodes it needs.
+    /// Whether crashes left no quorum. If its size is unknown, any crash counts.
     pub fn took_quorum(&self, period: &RangeInclusive<u64>) -> bool {
         let mut down = self.during(period);
         let has_crash = !down.is_empty();
-        down.extend(self.manifest.internal.service.iter().flat_map(|it| &it.down));
+        down.extend(self.manifest.internal.service.down.iter());
         has_crash && self.manifest.internal.quorum.as_ref().is_none_or(|it| it.is_lost(&down))
     }
 }

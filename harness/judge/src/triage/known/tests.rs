@@ -8,6 +8,10 @@ fn accept<'a>(known: &Known, findings: &'a [StoredFinding], cell: &str) -> Accep
     known.accept(&Vec::from_iter(findings), &violated, &findings[0].reason, cell)
 }
 
+fn with_reason(signature: &str, reason: &str) -> StoredFinding {
+    StoredFinding { reason: reason.to_owned(), ..finding(signature, "") }
+}
+
 const ENTRY: &str = "[[failure]]\nchecks = [\"linearizable\", \"liveness\"]\nonly = \"nodes=3\"\n\
                      contains = \"stale\"\nreason = \"bug 7\"\nuntil = 2027-01-31\n";
 
@@ -15,15 +19,30 @@ const ENTRY: &str = "[[failure]]\nchecks = [\"linearizable\", \"liveness\"]\nonl
 fn a_run_is_known_only_if_all_its_violations_are() {
     let known = known(ENTRY).unwrap();
     let find = |checks: &[&str], reason: &str, cell: &str| {
-        known
-            .accept(&[], &Vec::from_iter(checks.iter().map(ToString::to_string)), reason, cell)
-            .entry
+        let findings = Vec::from_iter(checks.iter().map(|it| with_reason(it, reason)));
+        accept(&known, &findings, cell).entry
     };
     assert_eq!(find(&["linearizable"], "a stale read", "nodes=3 faults=kill"), Some(0));
     assert_eq!(find(&["linearizable", "liveness"], "stale", "nodes=3"), Some(0));
     assert_eq!(find(&["linearizable", "log-matching"], "stale", "nodes=3"), None);
     assert_eq!(find(&["linearizable"], "a lost write", "nodes=3"), None);
     assert_eq!(find(&["linearizable"], "stale", "nodes=31"), None);
+}
+
+#[test]
+fn an_entry_is_named_if_only_its_text_does_not_match() {
+    let by_signature = ENTRY.replace("only =", "signature = 'linearizable: lost-write'\nonly =");
+    for known in [ENTRY, &by_signature].map(|it| known(it).unwrap()) {
+        let notes = |signature, reason, cell| {
+            known.text_mismatches(&with_reason(signature, reason), cell).concat()
+        };
+
+        let note = notes("linearizable: lost-write", "Stale", "nodes=3");
+        assert!(note.contains("\"bug 7\"") && note.ends_with("contain \"stale\""), "{note}");
+        assert_eq!(notes("linearizable: lost-write", "is stale", "nodes=3"), "");
+        assert_eq!(notes("linearizable: lost-write", "Stale", "nodes=5"), "");
+        assert_eq!(notes("crash: gap", "Stale", "nodes=3"), "");
+    }
 }
 
 #[test]
@@ -105,7 +124,7 @@ fn isolation_levels_thresholds_and_custom_workloads_are_checks() {
 #[test]
 fn an_expired_entry_does_not_shadow_its_renewal() {
     let known = known(&(ENTRY.replace("2027", "2020") + ENTRY)).unwrap();
-    assert_eq!(known.accept(&[], &["liveness".to_owned()], "stale", "nodes=3").entry, Some(1));
+    assert_eq!(accept(&known, &[with_reason("liveness", "stale")], "nodes=3").entry, Some(1));
 }
 
 #[test]
@@ -125,6 +144,7 @@ fn an_invalid_entry_is_rejected_with_its_line() {
         ("until = 2027-01-31\n", "", "known.toml:1:1: missing field `until`"),
         ("2027-01-31", "3", "a date such as"),
         ("2027-01-31", "2027-01-31T12:00:00", "a date such as"),
+        ("stale", "restart", "quote more of the finding"),
         ("only", "where", "unknown field `where`"),
         ("only =", "needs =", "a table with `faults` and `operations`"),
         ("only =", "needs.faults = ['kill']\nonly =", "need a `signature`"),

@@ -62,7 +62,7 @@ pub enum Disuse {
 
 impl Disuse {
     fn of(entry: usize, tally: &Tally, absent: &[Absence]) -> Disuse {
-        let signatures = tally.groups.keys().flat_map(|it| &it.signature);
+        let signatures = tally.groups.keys().map(|it| &it.signature);
         let refusals = signatures.flat_map(|it| tally.night.refusals(it));
         if refusals.map(|(it, _)| it).any(|it| *it == tally.known().failure[entry]) {
             return Disuse::Rejected;
@@ -173,12 +173,7 @@ pub fn suggestions(
     tally: &Tally,
     candidates: &[&PlannedBug],
 ) -> Vec<Suggestion> {
-    let Some(signature) = &key.signature else {
-        return vec![Suggestion {
-            may_violate: Vec::from_iter(group.checks.clone()),
-            ..Suggestion::default()
-        }];
-    };
+    let signature = &key.signature;
     if key.is_known {
         return group
             .known
@@ -231,10 +226,10 @@ pub fn edits(
     suggestions: &[Suggestion],
     today: Day,
 ) -> Vec<Edit> {
-    let objections = Vec::from_iter(key.signature.iter().flat_map(|it| match key.is_known {
-        true => tally.night.objections(it),
-        false => tally.night.objections_to_entry(it),
-    }));
+    let objections = match key.is_known {
+        true => tally.night.objections(&key.signature),
+        false => tally.night.objections_to_entry(&key.signature),
+    };
     let amendments = Vec::from_iter(objections.iter().filter_map(|it| match it {
         Objection::Worse { unmasked, .. } => Some(Amendment::Rate(rounded_up(*unmasked))),
         Objection::Back { returns } => Some(Amendment::Returns(*returns)),
@@ -250,9 +245,7 @@ pub fn edits(
         let entry = &tally.known().failure[at];
         let is_of_system = entry.until.is_none();
         if objections.contains(&Objection::OtherLine) || is_of_system && !objections.is_empty() {
-            edits.extend(
-                key.signature.iter().map(|it| Edit::Add(renewal(it, entry), amendments.clone())),
-            );
+            edits.push(Edit::Add(renewal(&key.signature, entry), amendments.clone()));
         } else {
             let renewal = entry.is_expired(today).then_some(&Amendment::Renewal);
             edits.extend(amendments.iter().chain(renewal).map(|it| Edit::Amend(at, *it)));
@@ -281,7 +274,7 @@ fn renewal(signature: &Signature, entry: &KnownFailure) -> Suggestion {
 
 /// Sentences on why a group is not accepted, although entries have its signature.
 pub fn remarks(key: &GroupKey, group: &Group, tally: &Tally) -> Vec<String> {
-    let rejected = key.signature.iter().filter(|_| !key.is_known);
+    let rejected = (!key.is_known).then_some(&key.signature).into_iter();
     let refusals = rejected.flat_map(|it| tally.night.refusals(it)).map(|(entry, refusal)| {
         let why = match refusal {
             Refusal::Text => "its finding lacks the text of `contains`".to_owned(),
@@ -342,7 +335,7 @@ mod tests {
                 tally
                     .add(&Record { causes: vec![finding(GAP, before)], ..failed(run, &[GAP]) }, "");
             }
-            let (signature, needs) = (Some(GAP.into()), steps("any restart, any delay"));
+            let (signature, needs) = (GAP.into(), steps("any restart, any delay"));
             tally.add_shrink_result(ShrinkResult {
                 signature,
                 steps: needs,

@@ -75,7 +75,7 @@ pub fn origins(tally: &Tally, today: Day) -> Origins<'_> {
     let signatures = tally.contrast.origins();
     let counts = |key: &GroupKey| tally.counting(&tally.groups[key], today) > 0;
     let origin = |later: &GroupKey| {
-        let signature = Some((*signatures.get(later.signature.as_ref()?)?).clone());
+        let signature = (*signatures.get(&later.signature)?).clone();
         let (cause, _) = tally.groups.get_key_value(&GroupKey { signature, ..later.clone() })?;
         (!counts(later) || counts(cause) && !later.is_known).then_some(cause)
     };
@@ -92,10 +92,10 @@ pub fn all(
         tally.night.earlier.as_ref().map(|it| it.recent(track)).unwrap_or_default()
     };
     let row = |(key, group): (&GroupKey, &Group)| {
-        let (signature, first) = (key.signature.as_ref()?, &group.all.first);
+        let (signature, first) = (&key.signature, &group.all.first);
         let consequences = origins.iter().filter(|(_, cause)| **cause == key);
         let precedent = comparison.precedent(signature, key.is_known);
-        Some(CauseSummary {
+        CauseSummary {
             signature: signature.clone(),
             damage: truncate(&damage::headline(signature.check(), &first.reason), DAMAGE_CHARS),
             count: group.failures.range(..Record::FIRST_RETRY).count() as u64,
@@ -106,16 +106,16 @@ pub fn all(
             is_counting: tally.counting(group, today) > 0,
             is_of_experiment: first.experiment.is_some(),
             status: comparison.status(signature, key.is_known, tally.objection(group)),
-            consequences: consequences.filter_map(|(later, _)| later.signature.clone()).collect(),
+            consequences: consequences.map(|(later, _)| later.signature.clone()).collect(),
             recurrence: None,
             last_seen: precedent
                 .filter(|_| first.run >= Record::FIRST_RETRY)
                 .map(|it| it.seen.clone()),
-        })
+        }
     };
 
     let firsts = tally.groups.iter().filter(|(key, _)| !origins.contains_key(key));
-    let mut rows = Vec::from_iter(firsts.filter_map(row));
+    let mut rows = Vec::from_iter(firsts.map(row));
     rows.sort_by_key(|it| (!it.is_counting, it.is_known, it.status, u64::MAX - it.count));
 
     rows.extend(comparison.absent.iter().map(|it @ Absence { failure, track, recurrence }| {

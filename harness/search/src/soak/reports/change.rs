@@ -141,7 +141,7 @@ impl ChangeSummary {
         let (base, suspicions) = plan.base.as_ref().zip(tally.suspicions.as_ref())?;
         let mut runs = BTreeMap::<_, BTreeSet<u64>>::new();
         for (key, group) in &tally.groups {
-            let Some(signature) = &key.signature else { continue };
+            let signature = &key.signature;
             if !key.is_known || suspicions.standing(signature) != Standing::InBase {
                 runs.entry(signature).or_default().extend(group.failures.keys());
             }

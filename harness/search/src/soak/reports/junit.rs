@@ -67,8 +67,7 @@ fn status(summary: &Summary, cell: &CellSummary, check: &CheckSummary) -> Status
     };
     let mut groups: Vec<&GroupSummary> = summary.groups.iter().filter(has).collect();
     // A check without a signature of its own failed as a consequence of the others.
-    let is_own =
-        |group: &&GroupSummary| group.signature.as_ref().is_none_or(|it| it.is_of(&check.name));
+    let is_own = |group: &&GroupSummary| group.signature.is_of(&check.name);
     if groups.iter().any(is_own) {
         groups.retain(is_own);
     }
@@ -87,7 +86,7 @@ fn status(summary: &Summary, cell: &CellSummary, check: &CheckSummary) -> Status
         Some(_) => {
             let reasons = BTreeSet::from_iter(groups.iter().flat_map(|it| it.known.clone()));
             let reasons = Vec::from_iter(reasons).join("; ");
-            let signatures = groups.iter().filter_map(|it| it.signature.as_ref());
+            let signatures = groups.iter().map(|it| &it.signature);
             let signatures: String = signatures.map(|it| format!(" [{}]", it.masked())).collect();
             Status::Skipped(format!(
                 "known failure in {} runs: {reasons}{signatures}",
@@ -116,10 +115,8 @@ fn details(group: &GroupSummary) -> String {
     let first = &group.first;
     let mut text =
         format!("{}\nFirst seen with seed {} ({}).\n", first.reason, first.seed_text, first.cell);
-    if let Some(signature) = &group.signature {
-        let status = if group.counting == 0 { " (accepted or fixed)" } else { "" };
-        let _ = writeln!(text, "Signature: {}{status}", signature.masked());
-    }
+    let status = if group.counting == 0 { " (accepted or fixed)" } else { "" };
+    let _ = writeln!(text, "Signature: {}{status}", group.signature.masked());
     group.remarks.iter().for_each(|it| _ = writeln!(text, "Note: {it}"));
     if let Some(path) = group.shrunk.as_ref().and_then(|it| it.shrunk.as_ref()) {
         let _ = writeln!(text, "Smallest scenario that fails: {}", path.display());
@@ -144,7 +141,11 @@ mod tests {
         );
         assert!(text.contains("<testcase name=\"liveness\" classname=\"cell=0\""), "{text}");
         assert!(text.contains("<failure message=\"2 of 50 runs\" type=\"violation\">a | b &lt;7"));
-        assert!(text.contains("<skipped message=\"known failure in 1 runs: bug &lt;7&gt;\"/>"));
+        assert!(
+            text.contains(
+                "<skipped message=\"known failure in 1 runs: bug &lt;7&gt; [liveness]\"/>"
+            )
+        );
         assert!(text.contains("<skipped message=\"undecided in 1 of 50 runs\"/>"), "{text}");
     }
 

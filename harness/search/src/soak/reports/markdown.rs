@@ -65,7 +65,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     out += "\n<details><summary>Details, and what was tested</summary>\n";
 
     let follows = |it: &GroupSummary, cause: &GroupSummary| {
-        it.follows.is_some() && it.follows == cause.signature && it.is_known == cause.is_known
+        it.follows.as_ref() == Some(&cause.signature) && it.is_known == cause.is_known
     };
     for group in counting.iter().filter(|it| !counting.iter().any(|cause| follows(it, cause))) {
         let _ = write!(out, "\n## {}\n\n{}", escaped(&group.title), body(summary, group, folder));
@@ -540,10 +540,8 @@ pub fn versions(summary: &Summary, group: &GroupSummary) -> Option<String> {
 /// The command that shrinks a kept run with a larger budget.
 pub fn shrink_command(group: &GroupSummary, kept: &str) -> String {
     // Name the signature: the run may have other findings, and by default `shrink` takes the first.
-    let signature = group.signature.as_ref();
-    let check =
-        signature.map(|it| format!(" --check {}", quoted(&it.recurrence().masked().to_string())));
-    format!("whitewater shrink --budget 10m {kept}{}", check.unwrap_or_default())
+    let check = group.signature.recurrence().masked().to_string();
+    format!("whitewater shrink --budget 10m {kept} --check {}", quoted(&check))
 }
 
 /// The section that suggests `--known` entries for the failures that are neither accepted nor
@@ -585,10 +583,8 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
         1 => writeln!(out),
         _ => writeln!(out, " (settings: {})", escaped(&first.cell)),
     };
-    if group.signature.is_some() {
-        let checks = Vec::from_iter(group.checks.iter().map(|it| described_check(it)));
-        let _ = writeln!(out, "- violated checks: {}", escaped(&checks.join("; ")));
-    }
+    let checks = Vec::from_iter(group.checks.iter().map(|it| described_check(it)));
+    let _ = writeln!(out, "- violated checks: {}", escaped(&checks.join("; ")));
     for bug in &group.candidates {
         let _ = writeln!(out, "- it may be a known bug: {}", escaped(bug));
     }
@@ -684,7 +680,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
         let _ = writeln!(out, "- next: {}", code(&command));
     }
     let mut new = summary.causes.iter().filter(|it| it.status == Some(Status::New));
-    if let Some(cause) = new.find(|it| Some(&it.signature) == group.signature.as_ref())
+    if let Some(cause) = new.find(|it| it.signature == group.signature)
         && let Some(kept) = group.kept.as_ref().filter(|_| !group.is_threshold())
     {
         let (kept, signature) = (shell_path(folder, kept), cause.signature.masked().to_string());

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use cluster::host::shell::quoted;
 use cluster::words::shown;
-use results::{PartialSettings, RunDir, RunVerdict};
+use results::{PartialSettings, RunDir};
 
 use super::summary::{GroupSummary, State, Summary};
 use crate::run::symptom::Moment;
@@ -50,8 +50,8 @@ pub fn run_command(summary: &Summary, group: &GroupSummary, folder: &Path) -> Op
 pub fn debug_command(group: &GroupSummary, folder: &Path) -> Option<String> {
     let path = folder.join(group.kept.as_ref()?);
     let run = RunDir::open(&path).ok()?;
-    let verdict = RunVerdict::read(&run.verdict()).ok()?;
-    let moment = Moment::of(&run, &group.signature.as_ref()?.find(&verdict)?.check)?;
+    let verdict = judge::stored_verdict(&run).ok()?;
+    let moment = Moment::of(&run, &group.signature.find(&verdict)?.check)?;
 
     let trust = crate::pack::contents_of(&path).map_or("", |_| " --trust-embedded");
     Some(moment.command(&quoted(&shown(&path))) + trust)

@@ -91,6 +91,9 @@ pub struct Summary {
     /// Runs with a failure of an earlier version that is fixed.
     #[serde(skip)]
     pub fixed_runs: u64,
+    /// Notes on the known failures whose `contains` rejected a finding.
+    #[serde(skip)]
+    pub text_mismatches: Vec<String>,
     /// The maximum fraction of undecided runs.
     pub undecided_max: f64,
     /// Why the outcome is `undecided`, unless the reason is in `problem` or `change`.
@@ -206,8 +209,7 @@ pub struct Example {
 
 #[derive(Clone, Debug, Serialize)]
 pub struct GroupSummary {
-    /// Null for older records without signatures, which are grouped by their checks.
-    pub signature: Option<Signature>,
+    pub signature: Signature,
     /// All signatures of its runs.
     pub signatures: BTreeSet<Signature>,
     /// Its name in reports.
@@ -276,15 +278,13 @@ pub struct GroupSummary {
 impl GroupSummary {
     /// Whether it is only another path of the difference that it follows.
     pub fn is_further_path(&self) -> bool {
-        [&self.signature, &self.follows]
-            .iter()
-            .all(|it| it.as_ref().is_some_and(|it| it.is_of(REPLICAS)))
+        self.signature.is_of(REPLICAS) && self.follows.as_ref().is_some_and(|it| it.is_of(REPLICAS))
     }
 
     /// The bug report of the shrunk scenario, or else of the kept run, in the soak's `folder`.
     pub fn issue_page(&self, folder: &Path) -> Option<PathBuf> {
         let shrunk = self.shrunk.iter().flat_map(|it| &it.shrunk).map(|it| issue::beside(it));
-        let names = self.signature.iter().map(issue::file_name_of).chain([issue::FILE_NAME.into()]);
+        let names = [issue::file_name_of(&self.signature), issue::FILE_NAME.into()].into_iter();
         let kept = self.kept.as_ref().filter(|_| !self.is_threshold());
         let pages = shrunk.chain(names.filter_map(|it| Some(kept?.join(it))));
         pages.map(|it| folder.join(it)).find(|it| it.is_file())
@@ -292,8 +292,7 @@ impl GroupSummary {
 
     /// Whether the failure is an exceeded threshold. Only soaks check thresholds.
     pub fn is_threshold(&self) -> bool {
-        let own = self.signature.as_ref().map(|it| vec![it.check().to_owned()]);
-        Thresholds::are_all(own.as_ref().unwrap_or(&self.checks))
+        Thresholds::NAMES.contains(&self.signature.check())
     }
 }
 
@@ -375,7 +374,7 @@ impl Summary {
         let (origins, comparison) = (causes::origins(tally, today), tally.night.compare());
         let groups = tally.groups.iter().filter(|(_, it)| !tally.is_left_to_base(it));
         let mut groups = Vec::from_iter(groups.map(|(key, group)| GroupSummary {
-            follows: origins.get(key).and_then(|it| it.signature.clone()),
+            follows: origins.get(key).map(|it| it.signature.clone()),
             ..names.group(key, group, tally, today)
         }));
         groups.sort_by_key(|group| (group.counting == 0, u64::MAX - group.count));
@@ -414,9 +413,13 @@ impl Summary {
             groups.iter().filter(|it| it.counting > 0).flat_map(|it| it.edits.clone()),
         );
         edits.extend(acceptance::edits_for_suspicions(tally, today));
+        let rejected = groups.iter().filter(|it| !it.is_known);
+        let text_mismatches =
+            rejected.flat_map(|it| tally.night.text_mismatches(&it.signature)).collect();
         let is_night = plan.base.is_none() && !plan.cells.is_empty();
         Summary {
             table: Vec::new(),
+            text_mismatches,
             known_file: None,
             known_text: updated(&tally.known().text, &edits, now_unix_ms).filter(|_| is_night),
             known_suspect_runs: Criteria::known_suspect_runs(tally),
@@ -586,7 +589,7 @@ impl Names<'_> {
         let is_candidate = |planned @ PlannedBug { bug, cells, .. }: &&PlannedBug| {
             let shows = |it| FailurePattern::from(bug).matches_logged(it, &group.all.first.reason);
             !planned.is_accepted()
-                && key.signature.as_ref().is_some_and(shows)
+                && shows(&key.signature)
                 && group.cells.keys().any(|it| cells.contains(&self.name(*it)))
         };
         let candidates = Vec::from_iter(self.plan.known_bugs.iter().filter(is_candidate));
@@ -602,7 +605,7 @@ impl Names<'_> {
             group.shrunk.values().filter(|it| it.shrunk.is_some() && needs.insert(&it.steps));
 
         let planned = group.failures.range(..crate::soak::store::log::Record::FIRST_RETRY);
-        let clues = key.signature.iter().flat_map(|it| tally.contrast.clues(it));
+        let clues = tally.contrast.clues(&key.signature).into_iter();
 
         GroupSummary {
             splits: splits.cloned().collect(),

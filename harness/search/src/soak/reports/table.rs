@@ -79,9 +79,10 @@ pub fn row(cause: &CauseSummary, summary: &Summary, folder: &Path) -> Row {
         false => of_builds(&cause.rates),
     };
 
-    let group = summary.groups.iter().find(|it| {
-        it.signature.as_ref() == Some(&cause.signature) && it.is_known == cause.is_known
-    });
+    let group = summary
+        .groups
+        .iter()
+        .find(|it| it.signature == cause.signature && it.is_known == cause.is_known);
     let relative = |path: PathBuf| path.strip_prefix(folder).unwrap_or(&path).to_owned();
     Row {
         cause: format!("{}{known}", cause.signature.masked()),

@@ -29,8 +29,7 @@ pub fn omitted(tally: &Tally, cell: usize, seed: u64, drawn: &[&nemesis::FaultKi
             && it.unsteered * RARITY_MAX >= runs
     };
     let groups = tally.groups.iter().filter(|(_, group)| is_frequent(group));
-    let mut groups =
-        Vec::from_iter(groups.filter_map(|(key, group)| Some((key.signature.as_ref()?, group))));
+    let mut groups = Vec::from_iter(groups.map(|(key, group)| (&key.signature, group)));
     if groups.is_empty() || !draw.chance(SHARE) {
         return Omitted::new();
     }

@@ -253,7 +253,7 @@ mod tests {
         };
         assert_eq!(next(&tally), None);
 
-        let (signature, restart) = (Some(GAP.into()), steps("any restart"));
+        let (signature, restart) = (GAP.into(), steps("any restart"));
         tally.add_shrink_result(ShrinkResult {
             signature,
             steps: restart.clone(),

@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use crate::findings::{self, masked};
-use crate::run::page::THRESHOLDS_STAT;
 use crate::run::{Finished, RunResult};
 use crate::soak::store::log::{Experiment, FaultTally, Omitted, Record};
 
@@ -37,7 +36,7 @@ impl Thresholds {
     /// The check names under which thresholds are reported.
     pub const NAMES: [&str; 3] = signature::THRESHOLDS;
 
-    /// Whether all of these checks are thresholds. Such a failure cannot be shrunk.
+    /// Whether each of these checks is a threshold.
     pub fn are_all(checks: &[String]) -> bool {
         checks.iter().all(|check| Thresholds::NAMES.contains(&check.as_str()))
     }
@@ -87,7 +86,7 @@ impl Thresholds {
         let mut crossed = self.unmet(record);
         crossed.retain(|check| record.violated.contains(&check.name));
         if !crossed.is_empty() {
-            verdict.stats.insert(THRESHOLDS_STAT.to_owned(), serde_json::json!(crossed));
+            verdict.stats.insert(judge::THRESHOLDS_STAT.to_owned(), serde_json::json!(crossed));
         }
         !crossed.is_empty()
     }

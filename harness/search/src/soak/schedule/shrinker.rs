@@ -142,7 +142,7 @@ fn start(
         .arg(&failure.record)
         .args(["--built", "--format", "json", "--jobs", "1", "--budget"])
         .arg(results::Span(budget).to_string())
-        .args(failure.signature.iter().map(|it| format!("--check={}", it.recurrence())))
+        .arg(format!("--check={}", failure.signature.recurrence()))
         .args(within.map(|it| format!("--within={}s", it.as_secs().max(1))))
         .arg("--out")
         .arg(scenario)

@@ -61,11 +61,10 @@ pub fn damped(tally: &Tally, api: &Api, cell: usize, seed: u64) -> Omitted {
 
     for (key, group) in &tally.groups {
         let is_frequent = group.cells.get(&cell).is_some_and(|it| *it >= FAILURES_MIN);
-        let Some(signature) =
-            key.signature.as_ref().filter(|_| is_frequent && draw.chance(DAMPED_SHARE))
-        else {
+        if !is_frequent || !draw.chance(DAMPED_SHARE) {
             continue;
-        };
+        }
+        let signature = &key.signature;
 
         // Every run has a group's first template, and one without it may test nothing.
         let weight =

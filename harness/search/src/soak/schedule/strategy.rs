@@ -177,8 +177,7 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         {
             // A run that only crossed a threshold cannot be shrunk, because `shrink` does not check
             // thresholds.
-            let named = failure.signature.as_ref().map(|it| vec![it.check().to_owned()]);
-            let is_threshold = Thresholds::are_all(named.as_ref().unwrap_or(&failure.violated));
+            let is_threshold = Thresholds::NAMES.contains(&failure.signature.check());
             if self.setup.shrinker.is_enabled() && !is_threshold && plan.base.is_none() {
                 self.is_shrinking = true;
                 let backend = self.setup.prepared[plan.cell_of(failure.run)].backend();

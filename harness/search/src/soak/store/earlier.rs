@@ -7,12 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use cluster::secrets::seen;
-use judge::signature::Signature;
 use judge::triage::memory::Memory;
 use serde::Deserialize;
-use serde_json::Value as Json;
 
-use super::compat::OldSummary;
+use super::migrate::{self, OldSummary};
 use crate::soak::merge;
 use crate::soak::plan::{NOT_COMPARED, Plan};
 
@@ -49,12 +47,8 @@ pub fn read(folders: &[PathBuf], plan: &Plan, caveats: &mut Vec<String>) -> Opti
         }
 
         then.cells.iter().for_each(|it| seen::add(&it.scenario, None, None));
-        let mut text = std::fs::read(folder.join("summary.json")).unwrap_or_default();
-        if !seen::mask().is_empty()
-            && let Ok(summary) = serde_json::from_slice(&text)
-        {
-            text = with_masked_signatures(summary).to_string().into_bytes();
-        }
+        let text = std::fs::read(folder.join("summary.json")).unwrap_or_default();
+        let text = migrate::masked_summary(text);
         if let Ok(Summary { memory: Some(memory) }) = serde_json::from_slice(&text) {
             all.absorb(memory);
         } else if let Ok(summary) = serde_json::from_slice::<OldSummary>(&text) {
@@ -86,22 +80,6 @@ pub fn read(folders: &[PathBuf], plan: &Plan, caveats: &mut Vec<String>) -> Opti
         caveats.push(format!("{NOT_COMPARED} {}", changed.join(", ")));
     }
     (!all.soaks.is_empty()).then_some(all)
-}
-
-/// Earlier versions stored signatures with their secrets. Aliases keep them, for known failures.
-fn with_masked_signatures(value: Json) -> Json {
-    let masked =
-        |text: String| Signature::stored(&text).without_secrets().map_or(text, String::from);
-    let field = |(key, value): (String, Json)| match &*key {
-        "by_log" | "further_aliases" => (key, value),
-        _ => (masked(key), with_masked_signatures(value)),
-    };
-    match value {
-        Json::String(text) => masked(text).into(),
-        Json::Array(items) => items.into_iter().map(with_masked_signatures).collect(),
-        Json::Object(fields) => fields.into_iter().map(field).collect(),
-        other => other,
-    }
 }
 
 /// The settings that keep a soak from being compared with an earlier one.

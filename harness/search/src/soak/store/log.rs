@@ -12,13 +12,14 @@ use cluster::nemesis::needs::Steps;
 use judge::signature::Signature;
 use judge::triage::finding::StoredFinding;
 use judge::triage::known::{Acceptance, Known};
-use judge::triage::memory::{Memory, Sighting};
+use judge::triage::memory::Memory;
 use judge::triage::night::Night;
 use judge::triage::pair::Symptom;
 use results::coverage::Coverage;
 use results::{Error, Overall};
 use serde::{Deserialize, Serialize};
 
+use super::migrate;
 use crate::change::attribute::Conclusion;
 use crate::guide::Origin;
 use crate::stored::serde_as_array;
@@ -54,8 +55,6 @@ pub enum Line {
     Exercised(Coverage),
     /// A part of what earlier soaks with the same settings have passed on.
     Memory(Memory),
-    /// The same, as older versions logged it.
-    Earlier { failures: Earlier },
     /// A kind of line that a later version added.
     #[serde(other)]
     Unknown,
@@ -113,7 +112,7 @@ pub struct Record {
     /// The undecided checks that saw something suspect, and did not merely test too little.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub suspicions: Vec<StoredFinding>,
-    /// The soak's CPU time since its previous record; `None` in older records.
+    /// The soak's CPU time since its previous record, if it was measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_ms: Option<u64>,
     /// The version of the system under test.
@@ -123,7 +122,7 @@ pub struct Record {
     /// The violated checks and exceeded thresholds, sorted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub violated: Vec<String>,
-    /// The distinct failures, most specific first; empty in older records.
+    /// The distinct failures, most specific first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub causes: Vec<StoredFinding>,
     /// The other findings with those signatures, such as on other keys.
@@ -156,11 +155,11 @@ pub struct Record {
     pub ok_under_faults: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disruption: Option<judge::Disruption>,
-    /// The injected faults by kind; `None` in older records.
+    /// The injected faults by kind, if they were counted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub faults: Option<Faults>,
     /// For a vacuous run: the fault groups that never took effect, if they are the only reason why
-    /// it is vacuous, and otherwise empty. `None` for other runs, and in older records.
+    /// it is vacuous, and otherwise empty. `None` for other runs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ineffective_groups: Option<BTreeSet<String>>,
     /// The p99 latency of successful operations.
@@ -171,8 +170,7 @@ pub struct Record {
     pub outage_ms: Option<f64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ok_per_second: Option<f64>,
-    /// How often the run exercised each situation; `None` if it was not judged, and in older
-    /// records.
+    /// How often the run exercised each situation; `None` if that is unknown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub exercised: Option<BTreeMap<String, u64>>,
     pub ended_unix_ms: u64,
@@ -230,8 +228,6 @@ pub struct AttributionRecord {
 
 pub type Omitted = BTreeMap<Signature, String>;
 
-pub type Earlier = BTreeMap<Signature, Sighting>;
-
 /// Faults by kind.
 pub type Faults = BTreeMap<String, FaultTally>;
 
@@ -264,8 +260,8 @@ pub struct ShrinkResult {
     /// The checks that the original run violated.
     pub violated: Vec<String>,
     /// The signature of its group.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub signature: Option<Signature>,
+    #[serde(default)]
+    pub signature: Signature,
     /// The number of confirmation runs.
     pub runs: u64,
     /// The number of confirmation runs that failed.
@@ -409,7 +405,7 @@ pub fn read_from(path: &Path, from: u64, mut take: impl FnMut(Line)) -> Result<R
             )));
         }
         match parsed {
-            Some(line) => take(line),
+            Some(line) => take(migrate::line(line, &text)),
             None => damaged += u64::from(!text.iter().all(|byte| matches!(byte, b'\n' | 0))),
         }
     }
@@ -449,14 +445,15 @@ mod tests {
         assert_eq!(
             std::fs::read_to_string(&path).unwrap(),
             "{\"v\":1,\"about\":\"run\",\"run\":7,\"cell\":0,\"seed\":107,\"system\":\"1.0\",\
-             \"verdict\":\"violation\",\"violated\":[\"linearizable\"],\"ok\":300,\
+             \"verdict\":\"violation\",\"violated\":[\"linearizable\"],\
+             \"causes\":[{\"signature\":\"linearizable\",\"reason\":\"\"}],\"ok\":300,\
              \"ended_unix_ms\":5}\n"
         );
         assert_eq!(lines(&path), (vec![line], 0));
     }
 
     #[test]
-    fn lines_keep_their_released_kinds() {
+    fn lines_keep_their_stored_kinds() {
         let followed = r#"{"about":"followed","run":1,"violated":[],"runs":3,"failed":3}"#;
         assert!(matches!(serde_json::from_str(followed), Ok(Line::ShrinkResult(_))));
         let exercised = serde_json::to_value(Line::Exercised(Coverage::default())).unwrap();

@@ -32,8 +32,8 @@ fn the_first_run_of_each_kind_is_kept_within_the_quota() {
     assert_eq!(take(2, Overall::Violation, &["a"]), (Some(2), false));
     assert_eq!(take(3, Overall::Violation, &["a"]), (None, true));
     assert_eq!(take(4, Overall::Violation, &["a", "b"]), (Some(4), false));
-    assert_eq!(take(5, Overall::Violation, &["b"]), (Some(5), false));
-    assert_eq!(take(6, Overall::Violation, &["c"]), (None, true), "no room");
+    assert_eq!(take(5, Overall::Violation, &["c"]), (Some(5), false));
+    assert_eq!(take(6, Overall::Violation, &["d"]), (None, true), "no room");
     assert!(store.is_over_budget());
     let shrink_result = store.unshrunk_failures(Day::of(0));
     assert_eq!(shrink_result.len(), 3);
@@ -104,6 +104,17 @@ fn an_interrupted_soak_resumes_with_its_tally() {
     store.report(&summary).unwrap();
     drop(store);
     assert!(resumed().is_none(), "it has ended");
+}
+
+#[test]
+fn an_interrupted_soak_of_another_schedule_is_concluded() {
+    let out = tempfile::tempdir().unwrap();
+    let requested = plan(1, Some(9), Shard::WHOLE);
+    let old = Plan { schedule: requested.schedule - 1, ..requested.clone() };
+    drop(Store::create(out.path(), 1, old, empty()).unwrap());
+
+    let interrupted = Store::interrupted(out.path(), &requested, &empty()).unwrap().remove(0);
+    assert!(interrupted.is_over && !interrupted.is_reported);
 }
 
 #[test]

@@ -49,7 +49,7 @@ pub struct CellTally {
     pub(super) wants_faults: bool,
     /// `None` if no record has fault counts.
     pub faults: Option<Faults>,
-    /// Whether a decided run had an effective fault, or has an older record without fault counts.
+    /// Whether a decided run had an effective fault, or has no fault counts.
     may_have_had_fault: bool,
     /// Whether its scenario has scripted faults, which every run must test.
     pub(super) has_script: bool,

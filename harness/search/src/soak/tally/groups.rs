@@ -88,28 +88,22 @@ pub(crate) fn add_to<K: Ord>(all: &mut BTreeMap<K, RunSet>, key: K, record: &Rec
 pub struct GroupKey {
     /// Whether an entry of the known failures, expired or not, matches the group's failures.
     pub is_known: bool,
-    pub signature: Option<Signature>,
-    /// The violated checks, for older records without signatures.
-    pub(crate) violated: Vec<String>,
+    pub signature: Signature,
 }
 
 impl GroupKey {
-    pub(crate) fn of(record: &Record, part: Part<'_>) -> GroupKey {
-        let signature = part.signature().cloned();
-        let violated = if signature.is_some() { Vec::new() } else { record.violated.clone() };
-        GroupKey { is_known: part.entry.is_some(), signature, violated }
+    pub(crate) fn of(part: Part<'_>) -> GroupKey {
+        GroupKey { is_known: part.entry.is_some(), signature: part.signature().clone() }
     }
 
     /// The group of the findings with this signature that no entry matches.
     pub(crate) fn rejected(signature: &Signature) -> GroupKey {
-        GroupKey { is_known: false, signature: Some(signature.clone()), violated: Vec::new() }
+        GroupKey { is_known: false, signature: signature.clone() }
     }
 
     /// The group's name in reports.
     pub fn title(&self) -> String {
-        self.signature
-            .as_ref()
-            .map_or_else(|| self.violated.join(", "), |it| it.masked().to_string())
+        self.signature.masked().to_string()
     }
 }
 

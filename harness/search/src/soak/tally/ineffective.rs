@@ -11,7 +11,6 @@ use results::Overall;
 use results::fault_group::Group;
 use results::vacuity::kind_of;
 
-use crate::soak::store::compat;
 use crate::soak::store::log::Record;
 
 /// At most one run in ten is exempt. More would suggest a defect of the system or the scenario.
@@ -80,8 +79,7 @@ fn missed_groups(record: &Record) -> Option<BTreeSet<String>> {
     if record.verdict != Overall::Unknown || record.undecided != ["vacuity"] {
         return None;
     }
-    let recorded = record.ineffective_groups.clone();
-    let groups = recorded.unwrap_or_else(|| compat::ineffective_groups(&record.reason));
+    let groups = record.ineffective_groups.clone()?;
     (!groups.is_empty() && !groups.contains(Group::Upgrade.name())).then_some(groups)
 }
 
@@ -161,16 +159,6 @@ mod tests {
         assert!(passes(&[(starved(true), 5), (tested(), 15)]));
         assert!(!passes(&[(starved(true), 6), (tested(), 14)]));
         assert!(!passes(&[(starved(false), 2), (tested(), 18)]));
-    }
-
-    #[test]
-    fn only_a_record_without_the_field_is_judged_by_its_reason() {
-        let group = kind_of("transfer-leader");
-        let reason = format!("fault {group} was injected 1 times and never took effect");
-        for (ineffective_groups, is_exempt) in [(None, true), (Some(BTreeSet::new()), false)] {
-            let vacuous = Record { ineffective_groups, reason: reason.clone(), ..missed() };
-            assert_eq!(passes(&[(vacuous, 1), (tested(), 2)]), is_exempt);
-        }
     }
 
     #[test]

@@ -55,10 +55,10 @@ pub struct BaseRun {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     only_candidate: Vec<Signature>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    only_base: Vec<Signature>,
-    /// All signatures of the base. An old soak lacks them, and keeps the rules of its time.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    signatures: Option<BTreeSet<Signature>>,
+    pub(crate) only_base: Vec<Signature>,
+    /// All signatures of the base.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) signatures: BTreeSet<Signature>,
     /// See [`Compared::diverged_ns`].
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     diverged_ns: BTreeMap<Signature, u64>,
@@ -76,7 +76,7 @@ impl BaseRun {
             is_vacuous: !base.decided.contains("vacuity"),
             only_candidate: candidate.alone(base).into_iter().take(listed).collect(),
             only_base: base.alone(candidate).into_iter().take(listed).collect(),
-            signatures: Some(signatures.into_iter().take(SIGNATURES_MAX).collect()),
+            signatures: signatures.into_iter().take(SIGNATURES_MAX).collect(),
             diverged_ns: compared.diverged_ns.clone().into_iter().take(SIGNATURES_MAX).collect(),
         }
     }
@@ -125,8 +125,8 @@ pub struct Suspicions {
     one_sided: BTreeMap<Signature, OneSided>,
     /// By cell.
     base_runs: BTreeMap<usize, BaseRuns>,
-    /// The signatures that the base had in any run; `None` in an old soak.
-    of_base: Option<BTreeSet<Signature>>,
+    /// The signatures that the base had in any run.
+    of_base: BTreeSet<Signature>,
     /// By signature: the runs that were equal to the base's until just before it.
     sudden: BTreeMap<Signature, BTreeSet<u64>>,
     /// The runs that the base could not complete.
@@ -145,9 +145,7 @@ impl Suspicions {
         runs.handicaps.extend(handicap.map(|it| (run, it)));
         self.down.extend(is_down.then_some(run));
 
-        if let Some(signatures) = signatures {
-            self.of_base.get_or_insert_default().extend(signatures);
-        }
+        self.of_base.extend(signatures);
         for (signature, _) in diverged_ns.into_iter().filter(|(_, ns)| *ns <= DIVERGED_NS_MAX) {
             self.sudden.entry(signature).or_default().insert(run);
         }
@@ -263,12 +261,12 @@ impl Suspicions {
 
     /// Whether nothing in this soak, and no known failure, shows that the base can fail so.
     fn is_new(&self, signature: &Signature) -> bool {
-        let (case, Some(of_base)) = (self.of(signature), &self.of_base) else { return false };
+        let case = self.of(signature);
         let is_in_trials = case
             .concluded
             .values()
             .any(|it| it.score.base > 0 || it.attribution == Attribution::InBase);
-        !of_base.contains(&signature.in_any_build()) && !is_in_trials && !case.is_accepted()
+        !self.of_base.contains(&signature.in_any_build()) && !is_in_trials && !case.is_accepted()
     }
 
     fn is_new_lead(&self, signature: &Signature) -> bool {
@@ -287,10 +285,9 @@ impl Suspicions {
         Score { candidate, base: of_base.map(|it| it.base).max().unwrap_or(0) }.is_lead()
     }
 
-    /// Whether no suspicion of a signature has had a trial. An old soak passed even those.
+    /// Whether no suspicion of a signature has had a trial.
     pub fn is_unexamined(&self, signature: &Signature) -> bool {
-        let mut concluded = self.of(signature).concluded.values();
-        self.of_base.is_some() && concluded.all(|it| it.open == Some(Open::Unexamined))
+        self.of(signature).concluded.values().all(|it| it.open == Some(Open::Unexamined))
     }
 
     /// Whether a signature lets the soak pass.
@@ -326,7 +323,8 @@ pub mod tests {
 
     const STALE: &str = "linearizable: stale-read";
 
-    /// Adds runs in which only the candidate fails, and as many `against` them.
+    /// Adds runs in which only the candidate fails, and as many `against` them. The base has
+    /// shown the signature in some run.
     pub fn add(
         all: &mut Suspicions,
         name: &str,
@@ -334,6 +332,7 @@ pub mod tests {
         against: u32,
         is_known: bool,
     ) {
+        all.of_base.insert(name.into());
         for run in runs {
             all.add(run, 0, BaseRun { only_candidate: vec![name.into()], ..BaseRun::default() });
             all.raise(run, &name.into(), None, is_known);
@@ -378,7 +377,7 @@ pub mod tests {
                 );
                 assert_eq!(
                     all.passes(&STALE.into(), flag),
-                    standing == Doubt && (flag || is_known)
+                    standing == Doubt && (flag && conclusion.is_some() || is_known)
                 );
             }
         }
@@ -393,7 +392,7 @@ pub mod tests {
                 let signature = Signature::from(format!("linearizable: {run}"));
                 let base = BaseRun {
                     only_candidate: vec![signature.clone()],
-                    signatures: Some(of_base.iter().map(|it| Signature::from(*it)).collect()),
+                    signatures: of_base.iter().map(|it| Signature::from(*it)).collect(),
                     diverged_ns: [(signature.clone(), ms * 1_000_000)].into(),
                     ..BaseRun::default()
                 };

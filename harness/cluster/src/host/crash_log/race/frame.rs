@@ -72,9 +72,6 @@ impl Origin {
 pub struct Frame {
     pub name: String,
     pub origin: Origin,
-    /// Whether it is in the lists of library code. They decide for a frame without a file, and
-    /// for released signatures, so they must not change.
-    pub is_listed: bool,
     /// `FILE:LINE`, perhaps with a column. It is empty if unknown.
     place: String,
 }
@@ -112,7 +109,7 @@ impl Frame {
         let is_standard = is_in_go_standard(package)
             && (place.is_empty() || place.split("/src/").any(is_in_go_standard));
         let origin = if is_standard { Origin::Toolchain } else { Origin::of(place, false) };
-        Some(Frame { name, origin, is_listed: is_library_function(&path), place: place.to_owned() })
+        Some(Frame { name, origin, place: place.to_owned() })
     }
 
     /// Parses `0 function(arguments) file:line (module+offset)`.
@@ -136,12 +133,7 @@ impl Frame {
             || ["compiler-rt", "sanitizer_common", "tsan_"].iter().any(|it| place.contains(it));
         let is_foreign =
             is_runtime || if place.is_empty() { is_listed } else { !is_own_file(place) };
-        Some(Frame {
-            name,
-            origin: Origin::of(place, is_foreign),
-            is_listed,
-            place: place.to_owned(),
-        })
+        Some(Frame { name, origin: Origin::of(place, is_foreign), place: place.to_owned() })
     }
 
     /// The name. That of an anonymous function ends with `@` and its number within the enclosing
