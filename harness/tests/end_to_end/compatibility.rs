@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
-use results::exit_code::{UNKNOWN, VALID, VIOLATION};
+use results::exit_code::{VALID, VIOLATION};
 use serde_json::{Value as Json, json};
 
 use crate::scene::{Scene, check, judged, read_json};
@@ -201,8 +201,8 @@ fn saved_scenarios_still_run() {
     let run = |args: &str, code| {
         scene.whitewater(&format!("run {args} --out out --format json")).expect(code).json()
     };
-    // Two of its faults are skipped.
-    run("scenarios/scripted.toml", UNKNOWN);
+    // Two of its scripted faults are skipped, which its random faults excuse.
+    run("scenarios/scripted.toml", VALID);
     run("scenarios/branched.toml --seed 2", VALID);
     let scenario = &read_json(&scene.path("out/latest/run.json"))["scenario"];
     assert_eq!(scenario["options"]["@branch"][0]["seed"], 7, "{scenario}");

@@ -84,7 +84,7 @@ fn no_page_shows_a_secret_and_files_for_replays_say_that_they_do() {
         &scene,
         "whitewater soak merge old --out renewed >/dev/null || true; cat renewed/known.toml",
     );
-    assert!(known.contains("login with *") && !known.contains(MARK), "{known}");
+    assert!(known.contains("login with OMITTED") && !known.contains(MARK), "{known}");
 
     // A masked signature is still the change's own, and a merge needs no source of the secret.
     let compared = shell(
