@@ -15,7 +15,6 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use cluster::update;
 use engine::coordinator::Snapshot;
 use engine::driver::Watcher;
 use nix::sys::resource::{Usage, UsageWho, getrusage};
@@ -231,7 +230,7 @@ fn drive_by_harness(runtime: &Runtime, clients: u32) -> Result<Figures, String> 
     );
     std::fs::write(&system, text).map_err(|error| error.to_string())?;
 
-    let scenario = update!(PartialSettings {
+    let scenario = PartialSettings {
         system: Some(system.display().to_string()),
         mode: Some(Mode::Tcp),
         nodes: Some(1),
@@ -240,7 +239,7 @@ fn drive_by_harness(runtime: &Runtime, clients: u32) -> Result<Figures, String> 
         faults: Some(vec![]),
         time_limit: Some(Span(LONG)),
         ..PartialSettings::default()
-    });
+    };
     let scenario = scenario.resolve().map_err(|error| error.to_string())?;
     let prepared = Prepared::new(scenario).map_err(|error| error.to_string())?;
 

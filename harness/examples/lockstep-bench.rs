@@ -16,7 +16,6 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use cluster::update;
 use engine::coordinator::Snapshot;
 use engine::driver::Watcher;
 use results::scenario::Mode;
@@ -39,14 +38,12 @@ fn main() -> ExitCode {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.expect("a runtime can be had");
     let out = tempfile::tempdir().expect("a temporary directory can be had");
-    let base = || {
-        update!(PartialSettings {
-            system: Some(system.clone()),
-            mode: Some(Mode::Lockstep),
-            faults: Some(vec![]),
-            time_limit: Some(Span(Duration::from_secs(60))),
-            ..PartialSettings::default()
-        })
+    let base = || PartialSettings {
+        system: Some(system.clone()),
+        mode: Some(Mode::Lockstep),
+        faults: Some(vec![]),
+        time_limit: Some(Span(Duration::from_secs(60))),
+        ..PartialSettings::default()
     };
 
     println!(
@@ -67,22 +64,17 @@ fn main() -> ExitCode {
     let cases: [(&str, PartialSettings); 3] = [
         (
             "idle, 60 s",
-            update!(PartialSettings {
-                clients: Some(1),
-                rate: Some(0.2),
-                min_ok: Some(0),
-                ..base()
-            }),
+            PartialSettings { clients: Some(1), rate: Some(0.2), min_ok: Some(0), ..base() },
         ),
-        ("50 operations a second, 60 s", update!(PartialSettings { rate: Some(50.0), ..base() })),
+        ("50 operations a second, 60 s", PartialSettings { rate: Some(50.0), ..base() }),
         (
             "20 clients in a closed loop, 20 s",
-            update!(PartialSettings {
+            PartialSettings {
                 clients: Some(20),
                 rate: Some(f64::INFINITY),
                 time_limit: Some(Span(Duration::from_secs(20))),
                 ..base()
-            }),
+            },
         ),
     ];
     for (name, scenario) in cases {
@@ -94,7 +86,7 @@ fn main() -> ExitCode {
         print_row(name, virtual_s, &run);
     }
 
-    let scenario = update!(PartialSettings { faults: None, time_limit: None, ..base() });
+    let scenario = PartialSettings { faults: None, time_limit: None, ..base() };
     let scenario = scenario.resolve().expect("the scenario makes sense");
     let began = std::time::Instant::now();
     let (mut stepping, mut processes) = (Duration::ZERO, Duration::ZERO);

@@ -8,9 +8,6 @@
 #![expect(missing_docs, reason = "only the program and its tests use this library")]
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]
 
-#[macro_use]
-extern crate cluster;
-
 pub mod browse;
 pub mod cli;
 mod conform;

@@ -17,7 +17,6 @@ const COLOURS: u64 = 4;
 
 /// The logs and terms of one cluster.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Picture {
     /// The cluster's name, which may be empty.
     pub title: String,
@@ -33,7 +32,6 @@ pub struct Picture {
 
 /// A part of a node's log at one line.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct LogRow {
     /// The node and the line.
     pub title: String,
@@ -49,7 +47,6 @@ pub struct LogRow {
 
 /// What a node did in a term.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Term {
     /// It led the term.
     pub leads: bool,

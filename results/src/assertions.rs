@@ -55,7 +55,6 @@ pub fn client_sdk_files(run: &RunDir) -> Vec<PathBuf> {
 /// The condition that an assertion imposes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Kind {
     /// It holds at every evaluation.
     Always,
@@ -67,7 +66,6 @@ pub enum Kind {
 
 /// An evaluation of an assertion, or a declaration that the assertion exists.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct Assertion {
     /// Its kind.
     pub kind: Kind,
@@ -144,7 +142,6 @@ fn field<'a, T: Deserialize<'a>>(body: &'a Json, name: &str) -> Result<T, String
 
 /// A failed `always` or a reached `unreachable`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-#[non_exhaustive]
 pub struct Failure {
     /// The node that the failure is about, whether the node or an observer reported it; or
     /// [`CLIENT_PROGRAM`].
@@ -167,7 +164,6 @@ pub struct Failure {
 
 /// All assertions of a run.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Assertions {
     /// The messages of all declared or evaluated assertions.
     pub known: BTreeSet<String>,

@@ -18,7 +18,6 @@ const FILE: &str = "0/calls.jsonl";
 
 /// A request, and its replies.
 #[derive(Clone, Debug, Deserialize)]
-#[non_exhaustive]
 pub struct ApiCall {
     id: u64,
     /// When it was sent, in nanoseconds of the run.
@@ -70,7 +69,6 @@ enum Line {
 
 /// Some calls of a run.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct ApiCalls {
     /// How to make such calls.
     pub about: Option<String>,

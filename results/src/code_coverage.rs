@@ -30,7 +30,6 @@ const ZSTD_LEVEL: i32 = 1;
 
 /// A function of a binary.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Function {
     /// Its symbol, demangled.
     pub name: String,

@@ -33,7 +33,6 @@ pub const STAT: &str = "exercised";
 /// The coverage of one or more runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Coverage {
     /// Events by kind. A kind that was not observable is absent.
     pub counts: BTreeMap<String, u64>,
@@ -51,7 +50,6 @@ pub struct Coverage {
 
 /// A [`Coverage`] with lists of everything that was not exercised.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// The data.
     #[serde(flatten)]

@@ -11,7 +11,6 @@ const TEMPLATE_CHARS_MAX: usize = 160;
 
 /// One line of `sightings.jsonl`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct CoverageEvent {
     /// Nanoseconds since the run began.
     pub time: u64,

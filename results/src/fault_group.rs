@@ -3,7 +3,6 @@
 
 /// A group of faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Group {
     /// Nodes are killed and restarted.
     Kill,

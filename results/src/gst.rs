@@ -10,7 +10,6 @@ pub const STAT: &str = "gst";
 /// An asynchronous period. It lasts from the injection of an `adversary` fault until no such fault
 /// is active.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Period {
     /// Its beginning, in nanoseconds of the run.
     pub from_ns: u64,

@@ -55,7 +55,6 @@ impl<T: Serialize> JsonLogWriter<T> {
 /// The version field of a file that has only format 1. Any other version is rejected.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "u32", into = "u32")]
-#[non_exhaustive]
 pub struct FormatOne;
 
 impl TryFrom<u32> for FormatOne {

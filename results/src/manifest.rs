@@ -270,7 +270,6 @@ pub struct Recovery {
 
 /// The content of `run.json`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RunManifest {
     /// [`RUN_FORMAT`].
     pub format: u32,
@@ -490,7 +489,6 @@ fn write(manifest: &impl Serialize, path: &Path) -> Result<(), Error> {
 
 /// The fields that a list of runs shows. It parses much faster than the whole manifest.
 #[derive(Clone, Debug, PartialEq, Deserialize)]
-#[non_exhaustive]
 pub struct RunSummary {
     format: u32,
     formats: Formats,

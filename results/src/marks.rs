@@ -25,7 +25,6 @@ pub type Line = (u64, NodeId, Mark);
 /// An observation of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Mark {
     /// This incarnation starts.
     Start(u32),

@@ -16,7 +16,6 @@ pub const FORMAT: u32 = 1;
 /// When an observer sees an event, relative to the fsync of the state that it reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Durability {
     /// The event may be seen before the fsync, so a crash can undo it.
     Early,
@@ -26,7 +25,6 @@ pub enum Durability {
 
 /// How often a log pattern matched.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct PatternMatches {
     /// The event that it emits.
     pub event: String,
@@ -42,7 +40,6 @@ pub struct PatternMatches {
 
 /// The state of a run's observers. It is written at the start, for each new group, and at the end.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Observed {
     /// See [`FORMAT`].
     pub format: u32,

@@ -14,7 +14,6 @@ pub const KEY: &str = "power_loss";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum DiskModel {
     /// The crash states of ext4 or XFS with default mount options.
     #[default]
@@ -26,7 +25,6 @@ pub enum DiskModel {
 /// The effect of one kill on a node's files.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct PowerLoss {
     /// `Posix` if this outcome is impossible on ext4 and XFS; otherwise `Ext4Xfs`.
     pub model: DiskModel,

@@ -60,7 +60,6 @@ macro_rules! scenario_keys {
         #[derive(Clone, Debug, Default, PartialEq, serde::Serialize, Deserialize)]
         #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
         #[serde(default, deny_unknown_fields)]
-        #[non_exhaustive]
         pub struct PartialSettings {
             $($(#[$doc])* pub $key: Option<$ty>,)*
             /// Raft's timeouts.
@@ -79,7 +78,6 @@ macro_rules! scenario_keys {
 
         /// The settings of a run, with every default filled in.
         #[derive(Clone, Debug, PartialEq)]
-        #[non_exhaustive]
         pub struct Settings {
             $($(#[$doc])* pub $key: $ty,)*
             $($(#[$nullable_doc])* pub $nullable: Option<$inner>,)*

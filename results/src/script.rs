@@ -22,7 +22,6 @@ pub const SCRIPT_IDS: u32 = 1_000;
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ScriptedFault {
     /// Its id, which also seeds its random decisions about individual messages. Default: 1000 plus
     /// its position in the file, which avoids the ids of random faults. Scripts that whitewater
@@ -86,7 +85,6 @@ fn is_zero_span(span: &Span) -> bool {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(try_from = "RawOp")]
-#[non_exhaustive]
 #[cfg_attr(feature = "schema", schemars(!try_from, deny_unknown_fields))]
 #[cfg_attr(feature = "schema", schemars(transform = as_raw_op))]
 pub struct ScriptedOp {
@@ -127,7 +125,6 @@ pub struct ScriptedOp {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct ScriptedStatement {
     /// Its earliest time, since the invocation of the transaction.
     pub at: Span,
@@ -140,7 +137,6 @@ pub struct ScriptedStatement {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Access {
     /// By the primary key.
     Key,
@@ -223,7 +219,6 @@ impl TryFrom<RawOp> for ScriptedOp {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Expectation {
     /// The check that the scenario violates.
     pub violation: String,
@@ -239,7 +234,6 @@ pub struct Expectation {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct FailureEvidence {
     /// How many of the `runs` had the failure.
     pub failed: u32,

@@ -42,7 +42,6 @@ pub struct StatusRecord {
 
 /// One line of `status.jsonl`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct StatusLine {
     /// The required fields.
     #[serde(flatten)]

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 
 /// The suppressed suffix of an incarnation's output.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct SuppressedOutput {
     /// The node.
     pub node: NodeId,

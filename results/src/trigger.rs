@@ -11,7 +11,6 @@ use crate::{Error, Span};
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
-#[non_exhaustive]
 pub struct EventTrigger {
     /// A named moment, such as `leader-elected`, in place of `trace` or `message`.
     #[serde(skip_serializing_if = "Option::is_none")]

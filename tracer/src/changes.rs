@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 /// The differences between two builds of a program.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Changes {
     /// The candidate's changed and new functions, sorted by name, without duplicates.
     pub functions: Vec<Changed>,
@@ -16,7 +15,6 @@ pub struct Changes {
 
 /// A function of the candidate that has no equivalent in the base.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Changed {
     /// Its name, as in sites and code coverage.
     pub name: String,
@@ -26,7 +24,6 @@ pub struct Changed {
 
 /// The reason why two builds cannot be compared.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Incomparable {
     /// The functions of one file cannot be read.
     #[error("{} {reason}", path.display())]

@@ -2,7 +2,6 @@
 
 /// What a fault does to an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum DiskEffect {
     /// A write or `fallocate` fails with this errno and changes nothing.
     WriteError(i32),
@@ -21,7 +20,6 @@ pub enum DiskEffect {
 
 /// A fault of one host's disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DiskFault {
     /// What it does.
     pub effect: DiskEffect,

@@ -14,7 +14,6 @@ pub use crate::{gdb::Stub, symbols::native::debug_file_of};
 
 /// Syscalls cannot be followed on this architecture.
 #[cfg(not(target_arch = "x86_64"))]
-#[non_exhaustive]
 pub struct Follower;
 
 #[cfg(not(target_arch = "x86_64"))]

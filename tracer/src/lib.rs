@@ -140,7 +140,6 @@ pub use {
 /// This build has no tracer.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("the tracer supports only x86-64, and this build is for {}", std::env::consts::ARCH)]
-#[non_exhaustive]
 pub struct Unsupported;
 
 /// Checks that this build can trace programs and set their clocks.

@@ -2,7 +2,6 @@
 
 /// Selects the sites at which a machine stops.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum SiteWatch {
     /// Every hit of the sites with this name, on one host or on all.
     Named(String, Option<usize>),

@@ -24,7 +24,6 @@ pub struct ClockError {
 /// A clock between two adjustments: `start + (now - since) * (1 + rate)`, with a bounded offset
 /// from `now`. A clock that has reached its bound runs at the rate of the reference clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Skew {
     since: Nanos,
     start: i128,

@@ -143,7 +143,6 @@ pub trait Generator: Send {
 
 /// The result of [`Generator::draw`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Drawn {
     /// The operation to invoke.
     pub operation: Operation,

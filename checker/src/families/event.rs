@@ -14,7 +14,6 @@ const SHOWN_MAX: usize = 64;
 
 /// A type of event.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct EventKind {
     /// The event type, from the field `ev`.
     pub name: &'static str,
@@ -29,7 +28,6 @@ pub struct EventKind {
 
 /// An event of a trace.
 #[derive(Clone, Debug, PartialEq)]
-#[non_exhaustive]
 pub struct Event {
     /// The fields that all events have.
     pub head: Head,
@@ -40,7 +38,6 @@ pub struct Event {
 /// The error for an event that lacks a field or contradicts the run's parameters. A check that
 /// reads the event has the outcome `unknown`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Malformed(pub String);
 
 impl Event {

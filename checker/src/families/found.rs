@@ -12,7 +12,6 @@ pub(super) const VOTE_NOT_CAST: &str = "vote not cast";
 
 /// A violation of a [`Property`](super::Property).
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Violation<'a> {
     /// A description, as a clause with nodes, slots and values.
     pub why: String,

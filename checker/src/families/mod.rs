@@ -48,7 +48,6 @@ pub const ALL: &[&Family] = &[
 
 /// A family of consensus protocols.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Family {
     /// The value of `model.family`.
     pub name: &'static str,
@@ -74,7 +73,6 @@ pub struct Family {
 
 /// A failure model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Failures {
     /// Nodes stop, and may recover.
     Crash,
@@ -84,7 +82,6 @@ pub enum Failures {
 
 /// The progress that `liveness` requires after the last heal, besides replies to clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Progress {
     /// A stable leader, and every node applies all committed entries.
     Leader,

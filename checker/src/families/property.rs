@@ -7,7 +7,6 @@ use crate::invariants::{self, Extent, Focus, Judgement, Outcome};
 
 /// A safety property over traces.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Property {
     /// The name of its check, in kebab case.
     pub name: &'static str,

@@ -21,7 +21,6 @@ const STORY_MAX: usize = 40;
 
 /// The parameters of a run that the checks need.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Setting {
     /// All nodes, twins included.
     pub nodes: Vec<NodeId>,

@@ -2,7 +2,6 @@
 
 /// An event that a fault can wait for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Moment {
     /// Its name in scenarios.
     pub name: &'static str,
@@ -14,7 +13,6 @@ pub struct Moment {
 
 /// The trace event or message that signals a [`Moment`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum When {
     /// A trace event, optionally restricted by a (field, value) pair. An empty value matches any
     /// non-null value.

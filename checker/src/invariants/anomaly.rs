@@ -5,7 +5,6 @@
 
 /// The rule of an invariant or property that a violation breaks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[non_exhaustive]
 pub struct Anomaly {
     /// Its name, in kebab case. Empty if the check does not name its anomalies.
     pub name: &'static str,

@@ -9,7 +9,6 @@ use super::violation::{Violation, Violations};
 
 /// The result of checking one invariant or property.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Judgement {
     /// The outcome. It is a violation, one of `violations`, unless that list is empty.
     pub outcome: Outcome,
@@ -21,7 +20,6 @@ pub struct Judgement {
 
 /// How far a check examined the traces. The maximum of several extents describes them all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Extent {
     /// Every event was judged.
     Whole,

@@ -45,7 +45,6 @@ pub struct LogSamples {
 
 /// The result of checking one invariant against the samples.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct SampledResult {
     /// The number of terms or restarts for which the samples were sufficient to detect a violation.
     pub compared: u64,

@@ -6,7 +6,6 @@ use protocol::state::Quorums;
 
 /// The guarantees of a run's traces. The default describes nodes that trace themselves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Supply {
     /// The events to judge; `None` for all. Without `start`, the traces are partial.
     pub events: Option<BTreeSet<String>>,

@@ -13,7 +13,6 @@ const CANDIDATES_MAX: usize = 8;
 
 /// A violation of one rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Violation {
     /// The rule.
     pub anomaly: Anomaly,

@@ -45,7 +45,6 @@ pub const OPERATIONS: [&str; 13] = [
 
 /// An anomaly of one stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Violation {
     /// Its stable name, such as `lost-message`.
     pub anomaly: &'static str,
@@ -63,7 +62,6 @@ pub struct Violation {
 
 /// The result of [`judge`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Judgement {
     /// For each stream, the first anomaly of each kind. The earliest comes first.
     pub violations: Vec<Violation>,

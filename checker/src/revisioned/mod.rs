@@ -80,7 +80,6 @@ const WINDOW: usize = 32;
 /// The result of [`judge`]. The history is valid if it has no violation, no doubt and was not
 /// stopped by the budget.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Judgement {
     /// The violation at the lowest revision.
     pub violation: Option<Violation>,

@@ -8,7 +8,6 @@ const ASSUMPTIONS_MAX: usize = 3;
 
 /// A broken guarantee.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Violation {
     /// The guarantee.
     pub guarantee: Guarantee,
@@ -66,7 +65,6 @@ pub(super) enum Mistake {
 
 /// A guarantee of the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum Guarantee {
     /// Each write creates exactly the next revision, and revisions never fall in real time.
     RevisionOrder,

@@ -38,7 +38,6 @@ pub struct Judgement {
 
 /// The result for one level of a [`Requirement`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Assessment {
     /// The verdict with the waivers applied. Its `strongest` levels hold without any waiver.
     pub judgement: Judgement,

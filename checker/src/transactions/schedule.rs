@@ -7,7 +7,6 @@ use crate::value::Value;
 
 /// A schedule with the history that it explains, for [`super::verify::check_witness`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Witness {
     /// The level whose rules the schedule follows.
     pub(crate) level: Level,

@@ -8,7 +8,6 @@ use crate::value::Value;
 
 /// A finding, and its place in the history.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Violation {
     /// The anomaly and its evidence.
     pub finding: Finding,

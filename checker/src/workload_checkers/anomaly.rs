@@ -15,7 +15,6 @@ pub(super) const LATER_WRITE: &str = "later write";
 
 /// A violation of a workload's property.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Anomaly {
     /// Its name, such as `lost-element`; empty if the checker has only one kind of violation. Names
     /// are stable, because they are part of the signatures in users' files.

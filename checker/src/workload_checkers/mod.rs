@@ -220,7 +220,6 @@ pub enum CheckOutcome {
 
 /// A result, and the parts of the history that were not checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Conclusion {
     /// The earliest violation, or else the worst result of any key.
     pub answer: CheckOutcome,

@@ -10,9 +10,6 @@
 #![expect(missing_docs, reason = "only the program and its tests use this library")]
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]
 
-#[macro_use]
-mod update;
-
 pub mod difference;
 pub mod host;
 pub mod manifest;

@@ -18,12 +18,12 @@ pub fn manifest() -> Manifest {
     let promises =
         json!({ "family": "raft", "durable": true, "retry_safe": false, "peer_delivery": "lossy" });
     let promises = serde_json::from_value(promises).unwrap();
-    Manifest::new(update!(RunManifest {
+    Manifest::new(RunManifest {
         outcome: RunOutcome::Completed,
         seed: 1,
         nodes: ["n1", "n2", "n3"].map(NodeId::new).into(),
         ..RunManifest::new("test", Default::default(), model, promises)
-    }))
+    })
 }
 
 /// A trace line in which a node applies the entry `index`, created by `request` (client, `msg_id`).

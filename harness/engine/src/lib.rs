@@ -8,8 +8,5 @@
 #![expect(missing_docs, reason = "only the program and its tests use this library")]
 #![cfg_attr(not(test), deny(clippy::disallowed_methods))]
 
-#[macro_use]
-extern crate cluster;
-
 pub mod coordinator;
 pub mod driver;

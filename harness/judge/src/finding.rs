@@ -137,11 +137,11 @@ impl Finding {
             operations.retain(|it| known.operations.contains(it));
             count += known.count;
         }
-        self.repeats = Some(update!(Repeats { count, operations, ..Repeats::default() }));
+        self.repeats = Some(Repeats { count, operations, ..Repeats::default() });
     }
 
     fn record(&self) -> FindingRecord {
-        update!(FindingRecord {
+        FindingRecord {
             signature: self.signature.to_string(),
             aliases: self.aliases.iter().map(Signature::to_string).collect(),
             keys: self.keys.clone(),
@@ -152,7 +152,7 @@ impl Finding {
             time_ns: self.time_ns,
             repeats: self.repeats.clone(),
             ..FindingRecord::default()
-        })
+        }
     }
 
     /// Its check with all its evidence, but without its [`FindingRecord`].

@@ -210,11 +210,8 @@ mod tests {
                     family = \"raft\"\ndurable = true\nretry_safe = true\npeer_delivery = \"fifo\"\n";
         std::fs::write(&path, text).unwrap();
         let system = Some(path.display().to_string());
-        let scenario = update!(PartialSettings {
-            system,
-            mode: Some(Mode::Lockstep),
-            ..PartialSettings::default()
-        });
+        let scenario =
+            PartialSettings { system, mode: Some(Mode::Lockstep), ..PartialSettings::default() };
         let campaign = Campaign {
             prepared: &Prepared::new(resolve(scenario).unwrap()).unwrap(),
             out: out.path(),

@@ -98,8 +98,7 @@ impl Casting {
             {
                 let (moment, after) =
                     (Some("leader-elected".into()), Some(Span(fault.at.0 - election.at)));
-                fault.when =
-                    Some(update!(EventTrigger { moment, after, ..EventTrigger::default() }));
+                fault.when = Some(EventTrigger { moment, after, ..EventTrigger::default() });
                 (fault.at, fault.patience) = (armed, Some(Span(fault.at.0 - armed.0 + timeout)));
                 scenario.time_limit.0 += timeout;
             }

@@ -69,10 +69,10 @@ impl Variations {
         for (default, script) in (SCRIPT_IDS..).zip(&base.fault) {
             let id = script.id.or(Some(default));
             if !fault.iter().any(|injected| injected.id == id) {
-                fault.push(update!(ScriptedFault { id, ..script.clone() }));
+                fault.push(ScriptedFault { id, ..script.clone() });
             }
         }
-        let with_roles = update!(Settings { faults: vec!["none".into()], fault, ..base.clone() });
+        let with_roles = Settings { faults: vec!["none".into()], fault, ..base.clone() };
         let horizon = found_at.into_iter().chain(times.healed_at).min().or(times.end).unwrap_or(0);
         let (base, with_roles) = (base.clone(), with_roles.unbranched());
         Ok(Variations { base, with_roles, horizon, unbranched: 0, is_test: false })
@@ -81,7 +81,7 @@ impl Variations {
     /// A regression test under other seeds, as `shrink` measures it. In real time the seed stays.
     pub fn of_test(test: &Settings) -> Variations {
         // With this mark, the judge checks that each scripted fault took effect.
-        let base = update!(Settings { mark: Some(Mark::MustStayFixed), ..test.clone() });
+        let base = Settings { mark: Some(Mark::MustStayFixed), ..test.clone() };
         let with_roles = base.clone().unbranched();
         Variations { base, with_roles, horizon: 0, unbranched: u32::MAX, is_test: true }
     }
@@ -99,7 +99,7 @@ impl Variations {
             branch.keep_faults = true;
             Variation { kind: Kind::Branch, scenario: self.base.branched(branch) }
         } else {
-            let scenario = update!(Settings { seed: Some(seed), ..self.with_roles.clone() });
+            let scenario = Settings { seed: Some(seed), ..self.with_roles.clone() };
             Variation { kind: Kind::OtherSeed, scenario }
         }
     }

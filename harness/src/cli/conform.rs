@@ -86,7 +86,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let runtime = runtime()?;
     let interrupts = Interrupts::listen(runtime.handle(), &Terminal);
     let request = Request {
-        scenario: update!(PartialSettings {
+        scenario: PartialSettings {
             system: Some(arguments.system.clone()),
             workload: arguments.commands.clone(),
             mode: arguments.mode,
@@ -94,7 +94,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
             seed: Some(arguments.seed),
             options: arguments.option.iter().cloned().collect(),
             ..arguments.overrides.keys()
-        }),
+        },
         out: &arguments.out,
         frontend: &Terminal,
         runtime: runtime.handle(),

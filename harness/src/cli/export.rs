@@ -186,7 +186,7 @@ fn issue(
     let mut issue = Issue::of(run, &verdict, &check).map_err(|error| error.to_string())?;
     let trials = (!budget.0.is_zero()).then(|| trials(run, &pattern, budget)).transpose();
     let trials = trials.inspect_err(|why| output::print_note(&format!("nothing was run: {why}")));
-    let scenario = update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
+    let scenario = Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() };
     let out = out.filter(|it| it.extension().is_some_and(|it| it == "md"));
     if out.is_some() {
         let runtime = runtime().map_err(|error| error.to_string())?;

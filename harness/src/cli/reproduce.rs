@@ -100,10 +100,10 @@ impl HistoryFlags {
 
     /// Refuses the flags that the replay of a run directory would ignore.
     pub fn refuse_for_run(&self) -> Result<(), UsageError> {
-        let allowed = update!(PartialSettings {
+        let allowed = PartialSettings {
             system: self.scenario.system.clone(),
             ..self.scenario.overrides.keys()
-        });
+        };
         let has_own = self.model.is_some() || self.seed.is_some() || self.shrink.is_some();
         if has_own || self.scenario.scenario() != allowed {
             return Err(usage(

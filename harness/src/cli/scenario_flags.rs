@@ -55,14 +55,14 @@ impl OverrideFlags {
     /// The flags as scenario keys.
     pub fn keys(&self) -> PartialSettings {
         let Overrides { binary, env, disk_model, upgrade_to, rollback, .. } = self.get();
-        update!(PartialSettings {
+        PartialSettings {
             binary,
             env,
             disk_model,
             upgrade_to,
             rollback,
             ..PartialSettings::default()
-        })
+        }
     }
 }
 
@@ -239,12 +239,12 @@ impl ScenarioFlags {
 
     /// The flags as a scenario; the seed is not part of it.
     pub fn scenario(&self) -> PartialSettings {
-        update!(PartialSettings { init: self.init.clone(), ..self.without_init() })
+        PartialSettings { init: self.init.clone(), ..self.without_init() }
     }
 
     /// Like [`PartialSettingsFlags::scenario`], without `--init`.
     pub fn without_init(&self) -> PartialSettings {
-        update!(PartialSettings {
+        PartialSettings {
             system: self
                 .system
                 .clone()
@@ -290,7 +290,7 @@ impl ScenarioFlags {
                 heartbeat_ms: self.heartbeat_ms,
             },
             ..self.overrides.keys()
-        })
+        }
     }
 }
 

@@ -180,7 +180,7 @@ pub fn rate(
 /// Whether a replay has the programs and the settings that failed, if only under another path.
 fn is_unchanged(faulty: &Replay, replay: &Replay) -> bool {
     let (binary, system) = (replay.scenario.binary.clone(), replay.scenario.system.clone());
-    let moved = update!(Settings { binary, system, ..faulty.scenario.clone() });
+    let moved = Settings { binary, system, ..faulty.scenario.clone() };
     faulty.scenario == replay.scenario
         || moved == replay.scenario && replay.prepared.has_digests(&faulty.prepared.build())
 }

@@ -61,8 +61,7 @@ const DAMAGES: [Damage; 3] = [
 
 /// Runs the workload without faults, and then once for each damage.
 pub fn check(request: &Request) -> Result<Vec<Row>> {
-    let scenario =
-        update!(PartialSettings { faults: Some(Vec::new()), ..request.scenario.clone() });
+    let scenario = PartialSettings { faults: Some(Vec::new()), ..request.scenario.clone() };
     let mut base = search::run::resolve(scenario).map_err(usage)?;
     (base.time_limit, base.min_ok) = (Span(LOAD), 1);
     let prepared = match request.frontend.set_up(base.clone()) {
@@ -158,7 +157,7 @@ impl Damage {
             }
             _ => (vec![fault(self.fault, LOAD, downtime)?], LOAD + downtime),
         };
-        Ok(update!(Settings { fault, time_limit: Span(end + LOAD), ..base.clone() }))
+        Ok(Settings { fault, time_limit: Span(end + LOAD), ..base.clone() })
     }
 }
 

@@ -178,7 +178,6 @@ pub struct Status {
 /// The state may be stale, and need not be read atomically. If a value differs from the one that
 /// this incarnation reported before, it must have been read later than that earlier value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RaftStatus {
     /// The current term.
     pub term: u64,

@@ -37,7 +37,6 @@ const CONTEXT_BYTES: usize = 40;
 /// meaning of the others.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "PROTOCOL.md defines the fields")]
 pub struct StateLine {
     pub seq: u64,
@@ -101,7 +100,6 @@ pub struct StateLine {
 /// The numbers of voters that a system requires in place of a majority.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Quorums {
     /// The replicas that commit an entry.
     pub commit: u32,
@@ -120,7 +118,6 @@ impl Quorums {
 /// A log entry: `[index, term, hash, kind]`, of which the last two are optional.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, expecting = "an entry such as [7, 2, \"hash\"]")]
-#[non_exhaustive]
 pub struct StateEntry {
     /// Its position in the log.
     pub index: u64,

@@ -21,7 +21,6 @@ const NAME_END_BYTES: usize = 150;
 
 /// A summary of bounded size. Its names are untrusted text.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Report {
     /// One entry per build.
     pub binaries: Vec<Binary>,
@@ -33,7 +32,6 @@ pub struct Report {
 
 /// The totals of a set of functions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Totals {
     /// The number of functions.
     pub functions: u64,
@@ -45,7 +43,6 @@ pub struct Totals {
 
 /// A build of a binary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Binary {
     /// Its file name, followed by a version or a number if several builds have that name.
     pub name: String,
@@ -64,7 +61,6 @@ pub struct Binary {
 
 /// A package, file or function that no run reached.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Part {
     /// `package`, `file` or `function`.
     pub kind: &'static str,
@@ -78,7 +74,6 @@ pub struct Part {
 
 /// A package, crate or namespace.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct Package {
     /// Empty for functions outside any package.
     pub name: String,
@@ -91,7 +86,6 @@ pub struct Package {
 
 /// The functions that a package has in one source file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
 pub struct File {
     /// Empty if unknown.
     pub path: String,

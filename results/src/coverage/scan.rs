@@ -29,7 +29,6 @@ const WANTED: [&[u8]; 5] = [b"leader\"", b"trunc\"", b"snap\"", b"cfg\"", b"asse
 
 /// The result of [`scan`].
 #[derive(Debug, Default)]
-#[non_exhaustive]
 pub struct Scanned {
     /// The run's coverage.
     pub coverage: Coverage,

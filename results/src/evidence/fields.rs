@@ -21,27 +21,26 @@ const TERSE_BYTES: usize = 40;
 
 /// Defines a struct that can be read from any JSON: a field that is absent or has another type
 /// takes its default. A field that has its default value is written only if `is_required` returns
-/// true for it.
+/// true for it. The `unnamed` fields are no keys of the JSON object.
 macro_rules! lenient {
     (
         $(#[$meta:meta])*
         pub struct $name:ident { $($(#[$doc:meta])* pub $field:ident: $type:ty,)* }
-        $(private { $($(#[$private_doc:meta])* $private:ident: $private_type:ty,)* })?
+        $(unnamed { $($(#[$unnamed_doc:meta])* pub $unnamed:ident: $unnamed_type:ty,)* })?
     ) => {
         $(#[$meta])*
         #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
         #[serde(from = "Json", into = "Json")]
-        #[non_exhaustive]
         pub struct $name {
             $($(#[$doc])* pub $field: $type,)*
-            $($($(#[$private_doc])* $private: $private_type,)*)?
+            $($($(#[$unnamed_doc])* pub $unnamed: $unnamed_type,)*)?
         }
 
         impl $name {
             fn of_fields(json: &Json) -> $name {
                 $name {
                     $($field: parsed(&json[stringify!($field)]),)*
-                    $($($private: Default::default(),)*)?
+                    $($($unnamed: Default::default(),)*)?
                 }
             }
 
@@ -161,11 +160,11 @@ lenient! {
         /// The failed assertions. The first gives the check its time.
         pub failures: Vec<Record>,
     }
-    private {
+    unnamed {
         /// The items, if the evidence is a JSON array.
-        records: Vec<Record>,
+        pub records: Vec<Record>,
         /// The lists that are written even if they are empty.
-        required: &'static [&'static str],
+        pub required: &'static [&'static str],
     }
 }
 
@@ -202,7 +201,6 @@ impl Record {
 /// The findings that a violated check does not list, because it reached a limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Omitted {
     /// Further findings with the signature of this one.
     Repeats,
@@ -213,7 +211,6 @@ pub enum Omitted {
 /// A budget of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Budget {
     /// Wall-clock time.
     Time,
@@ -224,7 +221,6 @@ pub enum Budget {
 /// A source of evidence other than traces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Basis {
     /// Replies to `status`.
     Sampled,
@@ -243,7 +239,6 @@ pub struct EventPlace {
 
 /// An operation in parts, for display. Long values are abridged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Call {
     /// The process that invoked it.
     pub process: Option<i64>,

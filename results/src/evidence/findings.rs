@@ -20,7 +20,6 @@ const REASON: &str = "reason";
 /// What a finding is, and what it concerns.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct FindingRecord {
     /// Identifies the failure across runs.
     pub signature: String,
@@ -48,7 +47,6 @@ pub struct FindingRecord {
 /// Findings that a limit has left out.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 pub struct Repeats {
     /// Their number, or 0 if they were not counted.
     pub count: u64,
@@ -61,7 +59,6 @@ pub struct Repeats {
 /// It has no default, so that no check can call a partial list complete by omission.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(tag = "extent", rename_all = "kebab-case")]
-#[non_exhaustive]
 pub enum Examined {
     /// Every finding is listed, or counted as a repeat.
     Whole,

@@ -10,7 +10,6 @@ use crate::trigger::{EventTrigger, Point};
 /// What made a fault due. Times are in nanoseconds, and `armed_ns` counts from the start of the
 /// workload.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "each variant documents its fields")]
 pub enum Cause {
     /// Its time came.
@@ -37,7 +36,6 @@ pub enum Cause {
 /// The event that fired a trigger.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "each variant documents its fields")]
 pub enum MatchedEvent {
     /// A thread reached a site. Without debug information, `file` is empty and `line` is 0.

@@ -7,7 +7,6 @@ macro_rules! counters {
         /// The effects of one fault so far. All counters are monotonic.
         #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
         #[serde(default)]
-        #[non_exhaustive]
         pub struct FaultCounters {
             $($(#[$attribute])+ pub $name: u64,)+
             /// The first decrypted message, prefixed with its link.

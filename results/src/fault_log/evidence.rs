@@ -13,7 +13,6 @@ use crate::power_loss::PowerLoss;
 /// The format has no tag, so a variant must precede those whose keys are a subset of its own.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "each variant documents its fields")]
 pub enum FaultEvidence {
     /// A node exited after SIGKILL, and may have lost unsynced writes.
@@ -62,13 +61,11 @@ pub enum FaultEvidence {
     Traffic(FaultCounters),
     /// The evidence of another version or program, with its own claim. It cannot be written.
     #[serde(skip)]
-    #[non_exhaustive]
     Unknown { effective: bool },
 }
 
 /// Why a fault was skipped or aborted. It is stored as a sentence.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum SkipReason {
     /// The fault was still pending at the time limit.
     #[serde(rename = "the time for faults was over before it came")]
@@ -80,7 +77,6 @@ pub enum SkipReason {
 
 /// The `evidence` of a `heal` event.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct Healing {
     /// Set if the fault was not healed, but ended with the run.
     pub ended: Option<String>,

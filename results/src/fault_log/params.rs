@@ -10,7 +10,6 @@ use crate::fault_group::Group;
 /// The parameters of a fault, by group. The manual's page on faults describes each key.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "group")]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the manual documents the keys")]
 pub enum FaultParams {
     /// The fault has no parameters, or none that this version knows.
@@ -58,7 +57,6 @@ pub enum FaultParams {
 
 /// The parameters of a fault that acts on links.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct LinkParams {
     /// The directed links, such as `n1->n2`.
     pub links: Option<Vec<String>>,
@@ -73,7 +71,6 @@ pub struct LinkParams {
 /// How the links of a fault were chosen, or how they change with time.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(untagged)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the manual documents the keys")]
 pub enum LinkShape {
     Messages { messages: Vec<String> },
@@ -87,7 +84,6 @@ pub enum LinkShape {
 /// The effect of a fault on a link.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case", tag = "effect")]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the manual documents the effects")]
 pub enum LinkEffect {
     Block,
@@ -110,7 +106,6 @@ pub enum LinkEffect {
 /// A cluster configuration. Both lists are in node order.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Members {
     /// The voting members.
     pub voters: Vec<NodeId>,

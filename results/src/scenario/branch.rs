@@ -17,7 +17,6 @@ const BRANCHES_MAX: usize = 1_000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Branch {
     /// The run is unchanged before this time.
     pub at: Span,

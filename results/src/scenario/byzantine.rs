@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(untagged, expecting = "`byzantine` must be a number of nodes, or a list such as [\"n2\"]")]
-#[non_exhaustive]
 pub enum ByzantineNodes {
     /// This many, drawn from the seed.
     Count(u32),

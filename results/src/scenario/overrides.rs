@@ -8,7 +8,6 @@ use crate::power_loss::DiskModel;
 
 /// The keys of [`Settings`] that override the system file, or that a replay's flags override.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Overrides {
     /// The path of the user's own build of the system.
     pub binary: Option<String>,

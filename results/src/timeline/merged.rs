@@ -24,7 +24,6 @@ const LOOK_BACK_NS: u64 = 30_000_000_000;
 /// The source of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-#[non_exhaustive]
 pub enum Kind {
     /// A line of a node's log.
     Log,
@@ -60,7 +59,6 @@ impl Kind {
 
 /// A line of the merged view.
 #[derive(Clone, Debug, Serialize)]
-#[non_exhaustive]
 pub struct Entry {
     /// Nanoseconds since the start of the run, if known.
     pub time: Option<u64>,
@@ -87,7 +85,6 @@ impl Entry {
 
 /// Selects entries.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Filter {
     /// The interval. Lines of unknown time are included if it ends at `u64::MAX`.
     pub times: RangeInclusive<u64>,

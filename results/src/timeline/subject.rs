@@ -21,7 +21,6 @@ const TRACED_MAX: usize = 16;
 
 /// An operation of a run's history.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Op {
     /// The line of its invocation, from 1.
     pub line: u64,
@@ -94,7 +93,6 @@ impl Op {
 
 /// What a finding is about.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Subject {
     /// The nodes that its evidence names.
     pub nodes: BTreeSet<NodeId>,

@@ -16,7 +16,6 @@ use crate::{Error, RunDir};
 
 /// The result of checking a run's traces.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Assessment {
     /// For each invariant, the most severe finding of any group.
     pub findings: Vec<GroupFinding>,
@@ -33,7 +32,6 @@ pub struct Assessment {
 
 /// A finding, and the traces that it is about.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct GroupFinding {
     /// The finding. The text of a violation names the group.
     pub finding: Finding,

@@ -19,7 +19,6 @@ pub fn spawn(command: &mut Command) -> io::Result<Child> {
 
 /// The syscall journal of a traced run: uninhabited.
 #[derive(Debug)]
-#[non_exhaustive]
 pub enum Journal {}
 
 impl Journal {

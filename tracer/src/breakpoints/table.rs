@@ -19,7 +19,6 @@ type SiteId = (usize, usize);
 
 /// A hit that a watch selected.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct SiteHit {
     /// The host of the thread.
     pub host: usize,

@@ -9,7 +9,6 @@ const SECTOR: u64 = 512;
 
 /// The first operation of a program that a disk fault affected.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct DiskFaultHit {
     /// The caller's id of the fault.
     pub id: u32,

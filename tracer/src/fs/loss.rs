@@ -5,7 +5,6 @@ use std::path::PathBuf;
 
 /// The effect of a kill on a program's files. Paths are those that the program sees.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct PowerLoss {
     /// Files that lost data, most recently changed first.
     pub files: Vec<FileLoss>,
@@ -19,7 +18,6 @@ pub struct PowerLoss {
 
 /// The lost writes of one file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct FileLoss {
     /// Its path before the power loss.
     pub path: PathBuf,

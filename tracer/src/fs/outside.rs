@@ -20,7 +20,6 @@ use crate::process::table::ProcessIndex;
 
 /// An access to a file outside a program's directories.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct OutsideAccess {
     /// The index of the program's host.
     pub host: usize,

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 
 /// A completed operation on a watched file.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct FileEvent {
     /// How many outputs of the same [`crate::Machine::run`] precede it.
     pub position: usize,
@@ -18,7 +17,6 @@ pub struct FileEvent {
 
 /// The effect of a file syscall.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum FileOp {
     /// These bytes were written at this offset.
     Write(u64, Vec<u8>),
@@ -36,7 +34,6 @@ pub enum FileOp {
 
 /// A file operation before which [`crate::Machine::kill_after`] could have killed its program.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct CrashPoint {
     /// The host of the calling thread.
     pub host: usize,

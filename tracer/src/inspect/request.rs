@@ -7,7 +7,6 @@ use crate::time::Nanos;
 
 /// A line of the syscall log.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Line {
     /// Virtual time.
     pub time: Nanos,
@@ -22,7 +21,6 @@ pub type Sink = Arc<dyn Fn(Line) + Send + Sync>;
 
 /// Where to freeze, and what to log until then.
 #[derive(Clone, Default)]
-#[non_exhaustive]
 pub struct Request {
     /// Freezes before anything happens at or after this time.
     pub at: Nanos,
@@ -51,7 +49,6 @@ impl Request {
 
 /// The match of [`Request::before`].
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Hit {
     /// The TID in the tracer's PID namespace.
     pub tid: i32,

@@ -35,7 +35,6 @@ pub struct StubOptions {
 
 /// The first stop of a session.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Origin {
     /// Virtual time.
     pub time: Nanos,

@@ -4,7 +4,6 @@ use std::fmt;
 
 /// Something that a program did, and that the tracer cannot emulate or control.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Caveat {
     /// The name of the executable.
     pub program: String,

@@ -58,7 +58,6 @@ pub enum Output {
 
 /// The signal that led to the end of a process.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Crash {
     /// The first fault from whose handler the process did not return, or else the fatal signal.
     /// It is 0 in a [`ChildCrash`] that has only an exit code.
@@ -78,7 +77,6 @@ pub struct Crash {
 /// The crash of a process other than the first of its program, or the non-zero exit of a server that
 /// has written to stderr.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ChildCrash {
     /// The name of its executable.
     pub executable: String,

@@ -28,7 +28,6 @@ use crate::jvm::Selection;
 
 /// Selects the code that has sites.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Scope {
     /// Prefixes of packages, functions or source paths that count besides the product's own code.
     pub include: Vec<String>,
@@ -50,7 +49,6 @@ impl Scope {
 
 /// The position of a site in its function.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum Kind {
     /// The function's entry.
     Entry,
@@ -70,7 +68,6 @@ pub enum Kind {
 
 /// A point in the source, with all its copies in the machine code.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Site {
     /// A name that is unique in the image: `FUNCTION`, `FILE:LINE`, or a form such as
     /// `FUNCTION+unlock.2`.
@@ -129,7 +126,6 @@ pub(crate) struct GoRuntime {
 
 /// The sites of an executable or a shared library.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub struct Image {
     /// The path of the file.
     pub path: PathBuf,
@@ -140,7 +136,6 @@ pub struct Image {
 
 /// The reason why a file has no sites. Each message continues a sentence about the file.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum NoSites {
     /// It cannot be read.
     #[error("cannot be read: {0}")]

@@ -9,7 +9,6 @@ const QUIET_INTERVALS: u32 = 3;
 
 /// The parameters that determine when a block is final.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Confirmation {
     /// The number of confirmations that make a block final. The block itself counts as the first,
     /// and each block on top of it adds one.

@@ -11,7 +11,6 @@ use crate::value::Value;
 
 /// The state before the first transaction. For lists, values are lists or null.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum InitialState {
     /// Null registers, empty lists.
     #[default]

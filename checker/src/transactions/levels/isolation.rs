@@ -12,7 +12,6 @@ use Isolation::{Causal, ReadAtomic, StrongSessionReadAtomic};
 
 /// An isolation level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[non_exhaustive]
 pub enum Isolation {
     /// A level defined by dependency cycles.
     Level(Level),

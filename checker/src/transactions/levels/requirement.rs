@@ -10,7 +10,6 @@ use super::level::{CycleClass, Dependencies, Order, all_classes, suffix};
 
 /// A set of isolation levels, with waivers.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Requirement {
     /// A bit for each of [`Isolation::all`].
     levels: u64,
@@ -56,7 +55,6 @@ impl fmt::Display for Requirement {
 
 /// A set of anomaly names. Parse each name into a `Waivers`, then collect them to get their union.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Waivers {
     /// A bit for each of `NAMES`.
     bits: u32,
@@ -65,7 +63,6 @@ pub struct Waivers {
 /// An unrecognised anomaly name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("there is no anomaly {name:?} to waive; there are {}", NAMES.join(", "))]
-#[non_exhaustive]
 pub struct UnknownAnomaly {
     /// The name that was given.
     pub name: String,

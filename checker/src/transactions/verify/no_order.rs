@@ -20,7 +20,6 @@ type Set = u64;
 
 /// The result of a brute force that did not refute a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Confirmation {
     /// No schedule is valid.
     Confirmed,

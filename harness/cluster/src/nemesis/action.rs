@@ -155,7 +155,6 @@ impl FaultAction {
             | Group::Adversary
             | Group::Mitm
             | Group::ClientLinks => effects::read(params)?.map(FaultAction::Links),
-            _ => None,
         })
     }
 }

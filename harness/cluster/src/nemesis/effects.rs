@@ -24,7 +24,7 @@ pub fn params(links: &[(NodeId, NodeId, Effect)]) -> FaultParams {
         Link { from: from.clone(), to: to.clone() }.to_string()
     };
     let (links, effect) = (Some(links.iter().map(name).collect()), recorded(*effect));
-    FaultParams::Links(Box::new(update!(LinkParams { links, effect, ..LinkParams::default() })))
+    FaultParams::Links(Box::new(LinkParams { links, effect, ..LinkParams::default() }))
 }
 
 fn recorded(effect: Effect) -> Option<LinkEffect> {

@@ -229,7 +229,7 @@ impl EpisodeRunner {
             episode::mistake(self.script.make_contiguous(), &menu, cluster.workload.is_commands());
         cluster.out.extend(mistake.map(|why| Action::Note(Note::Unfired(why))));
         if self.script.pop_front_if(|it| it.subject == SURVEY).is_some() {
-            let calm = |name: &str| update!(Episode { subject: name.into(), ..Episode::default() });
+            let calm = |name: &str| Episode { subject: name.into(), ..Episode::default() };
             let mut all = Vec::from_iter(menu.operations.iter().chain(&menu.subjects));
             self.play.draw.shuffle(&mut all);
             all.into_iter().for_each(|subject| self.script.push_front(calm(subject)));
@@ -489,7 +489,7 @@ impl EpisodeRunner {
                 let most = draw.range(3..most + 2);
                 draw.range(2..most) as u32
             });
-            let trigger = update!(EventTrigger { site, node, count, ..EventTrigger::default() });
+            let trigger = EventTrigger { site, node, count, ..EventTrigger::default() };
             *trap = Condition::new(&trigger).ok().map(|it| (it, cluster.now));
         } else if !std::mem::replace(is_surveying, true) {
             cluster.out.push(Action::Survey(true));

@@ -173,7 +173,7 @@ impl Faults {
             operator: Operator::new(clients.count, members.to_vec(), timing)
                 .with_membership(plan.membership.clone())
                 .with_actions(Actions::new(plan.actions.clone())),
-            restarts: update!(Restarts { hook: plan.upgrade_hook.clone(), ..Restarts::default() }),
+            restarts: Restarts::new(plan.upgrade_hook.clone()),
             choices: Stream::new(seed, CHOICES),
             rushes: Stream::new(seed, RUSHES),
             triggers_rush: false,
@@ -427,13 +427,7 @@ impl Faults {
                 out.push(Action::Count(id));
             }
             let ended = Some("with the run".to_owned());
-            self.record_heal(
-                id,
-                fault,
-                now,
-                &update!(Healing { ended, ..Healing::default() }),
-                out,
-            );
+            self.record_heal(id, fault, now, &Healing { ended, ..Healing::default() }, out);
         }
     }
 
@@ -496,13 +490,13 @@ impl Faults {
         }
 
         let (continued, restarted) = nodes.release(id, out);
-        let healing = update!(Healing {
+        let healing = Healing {
             in_vain: self.operator.cancel(id),
             outages: fault.flap.map(|flap| flap.outages),
             continued: Some(continued).filter(|it| !it.is_empty()),
             restarted: Some(restarted).filter(|it| !it.is_empty()),
             ..Healing::default()
-        });
+        };
         self.record_heal(id, fault, now, &healing, out);
     }
 

@@ -65,21 +65,16 @@ pub fn cite(
                     "{place}: node {node}: {what}: {}",
                     truncate(step.json, QUOTE_CHARS_MAX)
                 );
-                cited.push(update!(LogRow {
-                    title: format!("node {node} at {place}"),
-                    ..view.row.clone()
-                }));
+                cited.push(LogRow { title: format!("node {node} at {place}"), ..view.row.clone() });
             }
         }
         ControlFlow::Continue(())
     })?;
 
     let mut picture =
-        update!(Picture { title: cluster.name.clone(), focus, logs: cited, ..Picture::default() });
+        Picture { title: cluster.name.clone(), focus, logs: cited, ..Picture::default() };
     for (node, View { row, terms }) in views {
-        picture
-            .logs
-            .push(update!(LogRow { title: format!("node {node} at its last line"), ..row }));
+        picture.logs.push(LogRow { title: format!("node {node} at its last line"), ..row });
         picture.terms.insert(node, terms);
     }
     Ok(Citations { sentences, picture })
@@ -103,7 +98,7 @@ impl View {
         let mut vote = None;
         match kind {
             TraceKind::Start(start) => {
-                *row = update!(LogRow { snapshot: start.snap_idx, ..LogRow::default() });
+                *row = LogRow { snapshot: start.snap_idx, ..LogRow::default() };
                 term.has_restart |= head.inc > 0 && head.seq == 0;
                 (added, vote) = (&start.tail, start.vote.as_ref());
             }

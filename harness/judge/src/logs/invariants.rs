@@ -65,7 +65,7 @@ pub fn hides_changes(cluster: &Cluster<'_>) -> bool {
 
 fn supply(cluster: &Cluster<'_>, fields: &Fields, defect: Option<String>) -> Supply {
     let events = fields.events().into_iter().filter(|it| *it != "cfg" || !hides_changes(cluster));
-    update!(Supply {
+    Supply {
         events: Some(events.map(str::to_owned).collect()),
         gap: defect,
         from_states: true,
@@ -73,7 +73,7 @@ fn supply(cluster: &Cluster<'_>, fields: &Fields, defect: Option<String>) -> Sup
         may_be_idle: true,
         quorums: fields.quorums().clone(),
         ..Supply::default()
-    })
+    }
 }
 
 fn check_with(
@@ -89,8 +89,8 @@ fn check_with(
         invariants.push(TraceItem::End { node: node.clone() });
     }
 
-    let next_line = update!(Fact { begins_line: true, ..Fact::default() });
-    let unrelated = update!(Fact { ev: "fresh".to_owned(), ..next_line.clone() });
+    let next_line = Fact { begins_line: true, ..Fact::default() };
+    let unrelated = Fact { ev: "fresh".to_owned(), ..next_line.clone() };
     let (mut defect, mut lines, mut is_stopped) = (None, 0_u64, false);
     let fields = replay.run(cluster, &mut |step| {
         let mut fact = Some(if step.is_unrelated { &unrelated } else { &next_line });

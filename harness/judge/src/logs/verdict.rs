@@ -270,9 +270,9 @@ impl Judge<'_> {
 
         let Citations { sentences, picture } = cite(&mut violation, &mut self.replay)?;
         let to_do = to_do.map(str::to_owned);
-        let evidence = update!(Evidence { events: sentences, to_do, ..Evidence::default() });
+        let evidence = Evidence { events: sentences, to_do, ..Evidence::default() };
         let found = finding(invariant.name(), &violation, evidence);
-        self.pictures.push(update!(Picture { finding: Some(found.clone().store()), ..picture }));
+        self.pictures.push(Picture { finding: Some(found.clone().store()), ..picture });
         self.findings[invariant as usize].push(found);
         Ok(())
     }

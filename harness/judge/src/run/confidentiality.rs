@@ -50,7 +50,7 @@ fn judge(faults: &[FaultEvent]) -> Option<Checked> {
             let reason = format!("mitm substituted {substituted}, and decrypted {read}");
             let times = || events().filter(|it| it.id == fault).map(|it| it.time);
             let (onset_ns, seen_ns) = (times().min(), times().max());
-            let evidence = update!(Evidence { onset_ns, seen_ns, ..Evidence::default() });
+            let evidence = Evidence { onset_ns, seen_ns, ..Evidence::default() };
             let found = Finding::of_anomaly(NAME, reason, evidence);
             found.with_details(json!(Details { fault, plaintext })).alone(Examined::EachKind)
         }

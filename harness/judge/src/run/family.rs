@@ -122,7 +122,10 @@ mod tests {
         use CheckVerdict::{Skipped, Valid, Violation};
         let temp = tempfile::tempdir().unwrap();
         let run = RunDir::create(temp.path(), 0, || 1).unwrap();
-        let manifest = update!(Manifest { traces: false, ..cluster::testing::manifest() });
+        let manifest = Manifest::new(results::RunManifest {
+            traces: false,
+            ..(*cluster::testing::manifest()).clone()
+        });
         for (violated, expected) in [
             (Invariant::ElectionSafety, [Valid, Valid, Valid]),
             (Invariant::LogMatching, [Valid, Skipped, Valid]),

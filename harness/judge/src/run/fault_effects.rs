@@ -132,8 +132,7 @@ mod tests {
     fn a_rival_must_take_effect_only_in_a_script() {
         let required = |id: u32| {
             let script = serde_json::from_value(serde_json::json!({ "kind": "transfer-leader" }));
-            let scenario =
-                update!(Settings { fault: vec![script.unwrap()], ..Settings::default() });
+            let scenario = Settings { fault: vec![script.unwrap()], ..Settings::default() };
             let mut rival = FaultEvent::new(id.into(), 0, FaultOp::Inject, "transfer-leader");
             rival.trigger =
                 serde_json::json!({ "when": { "site": "f", "after": "1ms" }, "expired": true });

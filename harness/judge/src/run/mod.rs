@@ -680,8 +680,11 @@ mod tests {
     #[test]
     fn undecided_liveness_outside_the_fault_model_gets_advice() {
         let outside_model = vec!["promises.faults".to_owned()];
-        let manifest =
-            update!(Manifest { outside_model, outcome: RunOutcome::Completed, ..manifest() });
+        let manifest = Manifest::new(results::RunManifest {
+            outside_model,
+            outcome: RunOutcome::Completed,
+            ..(*manifest()).clone()
+        });
         let mut checks = [Check::new("liveness", CheckVerdict::Unknown, "").into()];
         mark_outside_model(&manifest, &mut checks);
         assert!(Evidence::of(&checks[0]).to_do.unwrap().contains("fault model"));

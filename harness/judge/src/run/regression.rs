@@ -68,9 +68,9 @@ mod tests {
         use FaultOp::{Evidence, Inject, Skip};
         let script = serde_json::from_value(json!({ "kind": "drop-all" })).unwrap();
         let mark = Some(Mark::MustStayFixed);
-        let drawn = update!(Settings { mark, ..Settings::default() });
-        let calm = update!(Settings { faults: vec!["none".to_owned()], ..drawn.clone() });
-        let scripted = update!(Settings { fault: vec![script], ..calm.clone() });
+        let drawn = Settings { mark, ..Settings::default() };
+        let calm = Settings { faults: vec!["none".to_owned()], ..drawn.clone() };
+        let scripted = Settings { fault: vec![script], ..calm.clone() };
         for (scenario, ops, expected) in [
             (&scripted, &[Inject, Evidence][..], ""),
             (&scripted, &[Inject], "scripted fault 1 (drop-all) had no effect"),
@@ -94,6 +94,6 @@ mod tests {
         }
         let idle = check(&calm, &[], Some("why".to_owned())).unwrap();
         assert_eq!(idle.verdict, CheckVerdict::Unknown);
-        assert_eq!(check(&update!(Settings { mark: None, ..scripted }), &[], None), None);
+        assert_eq!(check(&Settings { mark: None, ..scripted }, &[], None), None);
     }
 }

@@ -193,7 +193,7 @@ mod tests {
 
     #[test]
     fn an_exit_is_a_finding_unless_it_is_excused() {
-        let with = |exits| update!(Manifest { exits, ..manifest() });
+        let with = |exits| Manifest::new(results::RunManifest { exits, ..(*manifest()).clone() });
         assert_eq!(super::super::exits::check(&with(vec![])).verdict, CheckVerdict::Valid);
 
         let excused = with(vec![exit(Some("the disk is full"))]);
@@ -222,7 +222,7 @@ mod tests {
             (RunOutcome::Failed { reason: reason() }, CheckVerdict::Unknown, 1),
             (RunOutcome::NeverServed { reason: reason() }, CheckVerdict::Unknown, 0),
         ] {
-            let manifest = update!(Manifest { outcome, ..manifest() });
+            let manifest = Manifest::new(results::RunManifest { outcome, ..(*manifest()).clone() });
             assert_eq!(completed(&manifest).verdict, verdict, "{:?}", manifest.outcome);
             assert_eq!(harness_failures(&manifest).len(), failures, "{:?}", manifest.outcome);
         }
@@ -233,7 +233,8 @@ mod tests {
         let out = tempfile::tempdir().unwrap();
         let run = RunDir::create(out.path(), 0, || 7).unwrap();
         let outcome = |known: RunOutcome| {
-            let mut manifest = update!(Manifest { outcome: known, ..manifest() });
+            let mut manifest =
+                Manifest::new(results::RunManifest { outcome: known, ..(*manifest()).clone() });
             add_unrecorded_failure(&run, &mut manifest);
             manifest.outcome.clone()
         };

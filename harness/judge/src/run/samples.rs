@@ -154,7 +154,7 @@ fn of_samples(run: &RunDir, invariant: Invariant, violation: &Violation) -> Find
         samples.iter().filter(|it| it.node == witness.node).nth(witness.seq as usize)
     });
     let seen_ns = cited.map(|it| it.time).max();
-    let evidence = update!(Evidence { seen_ns, ..Evidence::of_samples(events) });
+    let evidence = Evidence { seen_ns, ..Evidence::of_samples(events) };
 
     let mut found = finding(invariant.name(), violation, evidence);
     found.check.reason = reason;

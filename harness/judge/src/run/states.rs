@@ -103,15 +103,13 @@ fn diverged(Divergence { times, is_across_recovery, fields }: &Divergence) -> Fi
             false => format!("{place}{first} has {one}, {second} has {other}"),
         }
     };
-    let evidence = |field: &DifferingField| {
-        update!(Evidence {
-            anomaly: Some(field.group.clone()),
-            circumstance: Some(circumstance(&field.path)),
-            seen_ns: times.iter().max().copied(),
-            nodes: Vec::from_iter(BTreeSet::from(field.nodes.clone())),
-            events: fields.iter().map(describe).collect(),
-            ..Evidence::default()
-        })
+    let evidence = |field: &DifferingField| Evidence {
+        anomaly: Some(field.group.clone()),
+        circumstance: Some(circumstance(&field.path)),
+        seen_ns: times.iter().max().copied(),
+        nodes: Vec::from_iter(BTreeSet::from(field.nodes.clone())),
+        events: fields.iter().map(describe).collect(),
+        ..Evidence::default()
     };
 
     let headline = match is_across_recovery {

@@ -432,10 +432,7 @@ mod tests {
     fn kill() -> Vec<FaultEvent> {
         let evidence = serde_json::json!({ "node": "n1", "exit": "signal 9" });
         let effect = FaultEvent::new(0, 0, FaultOp::Evidence, "kill-one");
-        vec![
-            FaultEvent::new(0, 0, FaultOp::Inject, "kill-one"),
-            update!(FaultEvent { evidence, ..effect }),
-        ]
+        vec![FaultEvent::new(0, 0, FaultOp::Inject, "kill-one"), FaultEvent { evidence, ..effect }]
     }
 
     fn vacuity(manifest: &Manifest, faults: &[FaultEvent], are_nodes_silent: bool) -> Check {

@@ -101,8 +101,11 @@ mod tests {
     #[test]
     fn only_drawn_faults_that_span_ten_seconds_demand_a_success() {
         let script = serde_json::from_value(json!({ "kind": "kill-one" })).unwrap();
-        let scenario = update!(Settings { fault: vec![script], ..Settings::default() });
-        let mut manifest = update!(Manifest { scenario, ..cluster::testing::manifest() });
+        let scenario = Settings { fault: vec![script], ..Settings::default() };
+        let mut manifest = Manifest::new(results::RunManifest {
+            scenario,
+            ..(*cluster::testing::manifest()).clone()
+        });
         manifest.times.ready = Some(SECOND);
         let scripted = u64::from(SCRIPT_IDS);
         for (faults, span_s, is_demanded) in [

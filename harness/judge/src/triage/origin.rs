@@ -82,7 +82,7 @@ impl Origin {
     pub fn of(&self, scenario: &Settings) -> Settings {
         let omitted = self.omitted.iter().map(|name| format!("{OFF}{name}"));
         let damped = self.damped.iter().flat_map(|name| [":", OFF, name]);
-        let mut run = update!(Settings {
+        let mut run = Settings {
             workload: [&*scenario.workload].into_iter().chain(damped).collect(),
             seed: Some(self.seed),
             faults: scenario.faults.iter().cloned().chain(omitted).collect(),
@@ -92,7 +92,7 @@ impl Origin {
                 .or(scenario.episode.clone()),
             situation: self.situation.clone().or(scenario.situation.clone()),
             ..scenario.clone()
-        });
+        };
 
         self.stage.iter().for_each(|it| it.apply(&mut run));
         run

@@ -135,7 +135,7 @@ impl Base {
     pub fn run(&self, launcher: &Launcher<'_>, scenario: &Settings) -> Result<Finished, String> {
         let own = self.prepared.scenario();
         let (system, binary) = (own.system.clone(), own.binary.clone());
-        let mut scenario = update!(Settings { system, binary, ..scenario.clone() });
+        let mut scenario = Settings { system, binary, ..scenario.clone() };
         scenario.options.retain(|name, _| !self.own_options.contains(name));
 
         let finished = self.run_placed(launcher, &scenario)?;
@@ -301,14 +301,14 @@ impl Base {
             return Some(Placement::new());
         }
 
-        let probe = update!(Settings {
+        let probe = Settings {
             faults: vec!["none".into()],
             fault: Vec::new(),
             op: Vec::new(),
             episode: None,
             time_limit: PROBE_LENGTH,
             ..scenario.clone().unbranched()
-        });
+        };
         let opened = |finished: Result<Finished, String>| {
             let finished = finished.ok()?;
             let files = opened_files(&finished);
@@ -390,11 +390,11 @@ fn build(
     if !(is_built_in || file.ends_with(".toml") || is_compose(file.as_ref())) {
         let mut binary = Some(name.to_owned());
         make_absolute(&mut binary, &mut None);
-        return frontend.prepare(update!(Settings { binary, ..scenario }));
+        return frontend.prepare(Settings { binary, ..scenario });
     }
 
     let before = candidate.system_version();
-    let scenario = update!(Settings { system: name.to_owned(), binary: None, ..scenario });
+    let scenario = Settings { system: name.to_owned(), binary: None, ..scenario };
     let base = frontend.prepare(scenario.clone())?;
     if candidate.system_version() != before || !is_built_in && base.shares_output_with(candidate) {
         return Err(usage(
@@ -404,8 +404,9 @@ fn build(
 
     // A release draws other faults than a user's binary does, unless it runs as such a binary.
     match base.product().filter(|_| is_built_in && candidate.binary().is_some()) {
-        Some(path) => frontend
-            .prepare(update!(Settings { binary: Some(path.display().to_string()), ..scenario })),
+        Some(path) => {
+            frontend.prepare(Settings { binary: Some(path.display().to_string()), ..scenario })
+        }
         None => Ok(base),
     }
 }

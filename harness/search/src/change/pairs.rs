@@ -77,7 +77,7 @@ impl Builds<'_> {
         let Finished { run_dir: run, result, .. } = finished;
         let RunResult::Judged(verdict) = result else { return None };
         let manifest = Manifest::read(&run.manifest()).ok()?;
-        let scenario = update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
+        let scenario = Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() };
         let history = History::read(run);
         let candidate = Side { detects_races: true, ..side(run, verdict, &history) };
 

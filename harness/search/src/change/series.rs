@@ -164,6 +164,6 @@ impl Series<'_> {
         if !scenario.op.is_empty() && pace > 1.0 {
             varied.time_limit.0 += self.unscripted(scenario).mul_f64(pace - 1.0);
         }
-        update!(Settings { seed: Some(seed), rate: scenario.rate.map(|it| it / pace), ..varied })
+        Settings { seed: Some(seed), rate: scenario.rate.map(|it| it / pace), ..varied }
     }
 }

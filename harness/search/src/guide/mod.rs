@@ -158,7 +158,7 @@ pub fn switched_off() -> Vec<String> {
 pub fn guided(scenario: &Settings, off: &[String]) -> Settings {
     let off = off.iter().map(|name| format!("{OFF}{name}"));
     let changes = ["all".to_owned()].into_iter().chain(off).chain(scenario.heuristics().to_vec());
-    update!(Settings { heuristics: Some(changes.collect()), ..scenario.clone() })
+    Settings { heuristics: Some(changes.collect()), ..scenario.clone() }
 }
 
 /// Why a search may not change the runs of this scenario. Branches, episodes and profiles move

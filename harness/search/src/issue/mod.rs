@@ -284,7 +284,7 @@ pub fn file_name_of(signature: &Signature) -> String {
 /// The manifest cannot be read, or a page cannot be written.
 pub fn keep(run: &RunDir, verdict: &RunVerdict) -> Result<(), results::Error> {
     let manifest = Manifest::read(&run.manifest())?;
-    let scenario = update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
+    let scenario = Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() };
 
     // `issue.md` is written last, because it stands for any cause without a page of its own.
     for (at, cause) in causes(verdict).iter().enumerate().rev() {

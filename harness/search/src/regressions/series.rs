@@ -260,11 +260,7 @@ impl Series<'_> {
         let RegressionTest { name, scenario, expected } = self.case;
         let without = (scenario.mark.is_none() && !scenario.bug.is_empty()).then(|| {
             let mut results = VariationResults::new(Wanted::default(), self.known.clone());
-            self.own_seed(
-                &update!(Settings { bug: Vec::new(), ..scenario.clone() }),
-                1,
-                &mut results,
-            );
+            self.own_seed(&Settings { bug: Vec::new(), ..scenario.clone() }, 1, &mut results);
             results
         });
 

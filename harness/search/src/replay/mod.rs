@@ -53,9 +53,7 @@ impl Replay {
         let mut manifest = Manifest::read(&recorded.manifest()).map_err(usage)?;
         manifest.scenario = locate(&recorded, &manifest, system, overrides, frontend)?;
         let scenario = match manifest.scenario.mode {
-            Mode::Lockstep => {
-                update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() })
-            }
+            Mode::Lockstep => Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() },
             Mode::Tcp | Mode::Stdio => {
                 explicit::with_faults(&recorded, &manifest).map_err(usage)?
             }
@@ -80,7 +78,7 @@ impl Replay {
 
     /// The same run without the user's overrides, if its build is still at hand.
     pub fn as_recorded(&self, trust_embedded: bool) -> Option<Replay> {
-        let overrides = update!(Overrides { trust_embedded, ..Overrides::default() });
+        let overrides = Overrides { trust_embedded, ..Overrides::default() };
         let recorded = Replay::open(self.recorded.path(), None, &overrides, &Silent).ok()?;
         recorded.prepared.has_build_of(&recorded.manifest).then(|| recorded.for_variations())
     }

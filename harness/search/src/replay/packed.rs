@@ -149,11 +149,11 @@ pub fn scenario(
         None => copy_of(system),
     };
     let recorded = &manifest.scenario;
-    Ok(Some(update!(Settings {
+    Ok(Some(Settings {
         system: version.map_or(file.clone(), |it| format!("{file}@{it}")),
         workload: Vec::from_iter(recorded.workload.split(',').map(if_path)).join(","),
         binary: recorded.binary.as_deref().map(copy_of),
         upgrade_to: recorded.upgrade_to.as_deref().map(if_path),
         ..recorded.clone()
-    })))
+    }))
 }

@@ -285,8 +285,7 @@ impl Reproduction {
             return Err("excluded by --faults".into());
         }
         let fault = vec![self.candidates.script(fault)];
-        let scenario =
-            update!(Settings { fault, faults: Vec::new(), ..self.candidates.base.clone() });
+        let scenario = Settings { fault, faults: Vec::new(), ..self.candidates.base.clone() };
         scenario.check().map_err(|error| error.to_string())?;
         let prepared = self.prepared.for_scenario(scenario).map_err(|UsageError(why)| why)?;
         if !prepared.outside_model().is_empty() && !is_requested(kind.name) {
@@ -385,14 +384,13 @@ fn prepare(
     runtime: &Handle,
     frontend: &'static dyn Frontend,
 ) -> Result<Setup, UsageError> {
-    let with =
-        |name: &str| update!(PartialSettings { workload: Some(name.to_owned()), ..flags.clone() });
+    let with = |name: &str| PartialSettings { workload: Some(name.to_owned()), ..flags.clone() };
     // Whether faults are supported depends on the mode. `write-verify` needs no promise.
     let plain = resolve(
         &suitable.first().map_or(flags.clone(), |_| with(judge::WRITE_VERIFY)),
         flags.mode,
     )?;
-    let built = frontend.prepare(update!(Settings { faults: Vec::new(), ..plain }))?;
+    let built = frontend.prepare(Settings { faults: Vec::new(), ..plain })?;
     let interrupts = Interrupts::listen(runtime, frontend);
     if suitable.is_empty() {
         return in_best_mode(flags, &built, frontend).map(|target| Setup { target, interrupts });
@@ -423,12 +421,8 @@ fn prepare(
 fn resolve(flags: &PartialSettings, mode: Option<Mode>) -> Result<Settings, UsageError> {
     // Clear `budget`, which limits the search and not a run. Lower `min_ok`, because a window
     // may hold few operations.
-    let scenario = update!(PartialSettings {
-        mode,
-        budget: None,
-        min_ok: flags.min_ok.or(Some(1)),
-        ..flags.clone()
-    });
+    let scenario =
+        PartialSettings { mode, budget: None, min_ok: flags.min_ok.or(Some(1)), ..flags.clone() };
     let mut base = run::resolve(scenario).map_err(usage)?;
     base.time_limit = flags.time_limit.unwrap_or(Span(base.time_limit.0.min(TIME_LIMIT_MAX)));
     base.clients = flags.clients.unwrap_or(base.clients.max(base.nodes));

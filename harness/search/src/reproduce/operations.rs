@@ -72,7 +72,7 @@ impl<'a> Translator<'a> {
             message_stream::NAME => return self.requests.stream(op),
             _ => self.call(op)?,
         };
-        Some(update!(ScriptedOp { f: f.into(), key, value, ..ScriptedOp::default() }))
+        Some(ScriptedOp { f: f.into(), key, value, ..ScriptedOp::default() })
     }
 
     fn call(&mut self, op: &Operation) -> Option<Call> {

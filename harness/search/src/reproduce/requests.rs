@@ -58,7 +58,7 @@ impl Requests {
         let position =
             op.result.as_ref().filter(|_| f == "publish").and_then(|it| position_in(&as_json(it)));
         let (key, value) = (Some(as_json(key)), as_json(&op.invocation.value));
-        Some(update!(ScriptedOp { f: f.into(), key, value, position, ..ScriptedOp::default() }))
+        Some(ScriptedOp { f: f.into(), key, value, position, ..ScriptedOp::default() })
     }
 
     pub fn revisioned(&mut self, op: &Operation) -> Option<ScriptedOp> {
@@ -100,8 +100,7 @@ impl Requests {
         }
 
         let is_complete = f != "lease-revoke" || value.get("lease").is_some();
-        is_complete
-            .then(|| update!(ScriptedOp { f: f.into(), value, position, ..ScriptedOp::default() }))
+        is_complete.then(|| ScriptedOp { f: f.into(), value, position, ..ScriptedOp::default() })
     }
 
     /// A request loses a lease that the script does not grant, and a comparison takes none for it.

@@ -82,12 +82,12 @@ pub fn try_out(
     runtime: &Handle,
     interrupts: &Interrupts,
 ) -> Result<(), String> {
-    let trial = update!(Settings {
+    let trial = Settings {
         faults: vec!["none".into()],
         time_limit: Span(TRIAL),
         heuristics: None,
         ..base.clone()
-    });
+    };
     let (Ok(trial), Ok(out)) = (prepared.for_scenario(trial), tempfile::tempdir()) else {
         return Ok(());
     };

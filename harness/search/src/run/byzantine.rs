@@ -170,13 +170,13 @@ impl Prepared {
     pub(super) fn recorded_settings(&self, seed: u64) -> Settings {
         let Byzantine { originals, twins } = self.byzantine(seed);
         let named = (!originals.is_empty()).then_some(ByzantineNodes::Named(originals));
-        update!(Settings {
+        Settings {
             seed: Some(seed),
             options: self.options(seed),
             byzantine: named.or_else(|| self.scenario.byzantine.clone()),
             twins: self.scenario.twins || !twins.is_empty(),
             ..self.scenario.clone()
-        })
+        }
     }
 
     /// The correct nodes that serve clients.

@@ -51,7 +51,7 @@ const LAYERS: [Layer; 12] = [
         is_firm: true,
         values: |sources, set| {
             let binary = sources.system?.installation_in_path(set.system.as_ref()?);
-            Some(update!(PartialSettings { binary, ..PartialSettings::default() }))
+            Some(PartialSettings { binary, ..PartialSettings::default() })
         },
     },
     Layer {
@@ -67,7 +67,7 @@ const LAYERS: [Layer; 12] = [
         is_firm: true,
         values: |sources, _| {
             let mode = sources.system?.only_mode();
-            Some(update!(PartialSettings { mode, ..PartialSettings::default() }))
+            Some(PartialSettings { mode, ..PartialSettings::default() })
         },
     },
     Layer {
@@ -131,13 +131,13 @@ impl Sources<'_> {
     fn command_load(&self, set: &PartialSettings) -> Option<PartialSettings> {
         let workload = set.workload.as_ref().or_else(|| self.defaults.as_ref()?.workload.as_ref());
         workload.map_or(self.has_commands(), |it| TestCommands::is_workload(it)).then(|| {
-            update!(PartialSettings {
+            PartialSettings {
                 workload: Some(workload.map_or(test_commands::WORKLOAD, |it| it).to_owned()),
                 clients: Some(4),
                 rate: Some(4.0),
                 min_ok: Some(1),
                 ..PartialSettings::default()
-            })
+            }
         })
     }
 }
@@ -159,7 +159,7 @@ fn command_templates(sources: &Sources<'_>, set: &PartialSettings) -> Option<Par
         && set.fault.is_empty()
         && set.op.is_empty();
 
-    Some(update!(PartialSettings {
+    Some(PartialSettings {
         workload: Some(api::WORKLOAD.to_owned()),
         clients: Some(1),
         rate: Some(if is_dense { api::DENSE_RATE } else { 40.0 }),
@@ -167,7 +167,7 @@ fn command_templates(sources: &Sources<'_>, set: &PartialSettings) -> Option<Par
         op_timeout: Some(Span(Duration::from_secs(3))),
         min_ok: Some(5),
         ..PartialSettings::default()
-    }))
+    })
 }
 
 /// Each request starts a process, which connects anew.
@@ -175,14 +175,14 @@ fn command_lines(sources: &Sources<'_>, set: &PartialSettings) -> Option<Partial
     let system = sources
         .system
         .filter(|_| !set.workload.as_deref().is_some_and(TestCommands::is_workload))?;
-    Some(update!(PartialSettings {
+    Some(PartialSettings {
         workload: Some(system.command_lines()?.workload(&system.promises).to_owned()),
         clients: Some(6),
         rate: Some(10.0),
         op_timeout: Some(Span(Duration::from_secs(3))),
         min_ok: Some(5),
         ..PartialSettings::default()
-    }))
+    })
 }
 
 /// A statement may wait a second for the server to detect a deadlock.
@@ -191,24 +191,24 @@ fn sql_client(sources: &Sources<'_>, set: &PartialSettings) -> Option<PartialSet
         .system?
         .sql()
         .filter(|_| !set.workload.as_deref().is_some_and(TestCommands::is_workload))?;
-    Some(update!(PartialSettings {
+    Some(PartialSettings {
         workload: Some("list-append".to_owned()),
         clients: Some(6),
         rate: Some(20.0),
         op_timeout: Some(Span(Duration::from_secs(3))),
         ..PartialSettings::default()
-    }))
+    })
 }
 
 fn with_rate(rate: f64) -> PartialSettings {
-    update!(PartialSettings { rate: Some(rate), ..PartialSettings::default() })
+    PartialSettings { rate: Some(rate), ..PartialSettings::default() }
 }
 
 /// Products take seconds to start and to elect a leader, and a request costs them far more CPU time
 /// than it costs a protocol node.
 fn traced_lockstep() -> PartialSettings {
     let span = |ms| Some(Span(Duration::from_millis(ms)));
-    update!(PartialSettings {
+    PartialSettings {
         clients: Some(6),
         op_timeout: span(1_000),
         rate: Some(10.0),
@@ -216,7 +216,7 @@ fn traced_lockstep() -> PartialSettings {
         fault_duration: span(800),
         time_limit: span(20_000),
         ..PartialSettings::default()
-    })
+    }
 }
 
 fn pace_for_timing(system: &System, fixed: &Fixed<'_>, run: &mut Settings) {
@@ -374,13 +374,13 @@ pub fn make_absolute(binary: &mut Option<String>, upgrade_to: &mut Option<String
 
 /// The scenario, with these defaults for its unset keys. Scripts and expectations have no defaults.
 fn completed(scenario: PartialSettings, defaults: PartialSettings) -> PartialSettings {
-    update!(PartialSettings {
+    PartialSettings {
         fault: scenario.fault.clone(),
         op: scenario.op.clone(),
         expect: scenario.expect.clone(),
         mark: scenario.mark,
         ..defaults.overlaid_by(scenario)
-    })
+    }
 }
 
 #[cfg(test)]
@@ -423,8 +423,7 @@ mod tests {
                 format!("name = \"x\"\ncommand = [\"x\"]\nmodes = {modes}\n[model]\n{model}\n");
             std::fs::write(&path, text).unwrap();
             let system = Some(path.display().to_string());
-            resolve(update!(PartialSettings { system, mode: given, ..PartialSettings::default() }))
-                .unwrap()
+            resolve(PartialSettings { system, mode: given, ..PartialSettings::default() }).unwrap()
         };
         assert_eq!(mode("[\"stdio\"]", None).mode, Mode::Stdio);
         let lockstep = mode("[\"lockstep\"]", None);

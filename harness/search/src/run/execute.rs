@@ -361,8 +361,10 @@ mod tests {
         let run_dir = RunDir::create(out.path(), 0, || 7).unwrap();
         let why = || "no address is free".to_owned();
         assert_eq!(keep_failure(&run_dir, why()), Err(why()));
-        let running =
-            update!(Manifest { outcome: RunOutcome::Running, ..cluster::testing::manifest() });
+        let running = Manifest::new(results::RunManifest {
+            outcome: RunOutcome::Running,
+            ..(*cluster::testing::manifest()).clone()
+        });
         running.write(&run_dir.manifest()).unwrap();
         assert_eq!(keep_failure(&run_dir, why()), Ok(()));
         let kept = Manifest::read(&run_dir.manifest()).unwrap().outcome.clone();

@@ -245,7 +245,7 @@ fn script(
         }
 
         let params = bounded.unwrap_or_else(|| script.params.clone());
-        list.push((update!(ScriptedFault { params, ..script.clone() }), kind));
+        list.push((ScriptedFault { params, ..script.clone() }, kind));
     }
 
     for op in &scenario.op {
@@ -627,7 +627,7 @@ mod tests {
 
     #[test]
     fn groups_select_only_supported_and_promised_faults() {
-        let scenario = |mode| update!(Settings { mode, ..Settings::default() });
+        let scenario = |mode| Settings { mode, ..Settings::default() };
         let tcp = chosen(&scenario(Mode::Tcp), &system(""));
         assert!(tcp.contains(&"replay-all") && tcp.contains(&"client-links-delay"), "{tcp:?}");
         for absent in ["clock-jump", "client-links-drop", "client-links-replay"] {
@@ -651,7 +651,7 @@ mod tests {
         let fair = chosen(&scenario(Mode::Lockstep), &forgetful);
         assert!(fair.contains(&"client-links-replay") && fair.contains(&"pause-one"));
         assert!(fair.contains(&"clock-jump"), "clocks stay within the bound");
-        let asked = update!(Settings { faults: vec!["clock".into()], ..Settings::default() });
+        let asked = Settings { faults: vec!["clock".into()], ..Settings::default() };
         assert_eq!(chosen(&asked, &system("")), ["clock-jump", "clock-drift"], "in real time");
         for absent in ["kill-one", "drop-all", "reorder-all"] {
             assert!(!fair.contains(&absent), "{absent}");
@@ -675,8 +675,7 @@ mod tests {
             (script(json!({ "offset_ns": 50_000_000 })), false),
             (script(json!({ "offset_ns": 60_000_000 })), true),
         ] {
-            let scenario =
-                update!(Settings { mode: Mode::Lockstep, faults, fault, ..Settings::default() });
+            let scenario = Settings { mode: Mode::Lockstep, faults, fault, ..Settings::default() };
             let chosen = choose(&scenario, &bounded, None).unwrap_or_else(|e| panic!("{e}"));
             let expected: &[&str] = if is_outside { &["clock_bound"] } else { &[] };
             assert_eq!(chosen.outside, expected, "{:?} {:?}", scenario.faults, scenario.fault);
@@ -693,7 +692,7 @@ mod tests {
             ("damage", "needs protocol-lockstep or traced-lockstep"),
             ("client-links-drop", "unsupported on backend real-time-tcp"),
         ] {
-            let scenario = update!(Settings { faults: vec![faults.into()], ..Settings::default() });
+            let scenario = Settings { faults: vec![faults.into()], ..Settings::default() };
             let error = choose(&scenario, &system(""), None).err().unwrap().to_string();
             assert!(error.contains(expected), "{error}");
         }
@@ -722,8 +721,7 @@ mod tests {
             ),
         ] {
             let script: ScriptedFault = serde_json::from_value(fault).unwrap();
-            let scenario =
-                update!(Settings { faults: vec![], fault: vec![script], ..Settings::default() });
+            let scenario = Settings { faults: vec![], fault: vec![script], ..Settings::default() };
             let error = choose(&scenario, &system(""), None).err().unwrap().to_string();
             assert!(error.contains(expected), "{error}");
         }

@@ -59,7 +59,7 @@ impl Request {
         if run.faults.is_empty() {
             run.faults.push("none".into());
         }
-        run.fault.push(update!(ScriptedFault {
+        run.fault.push(ScriptedFault {
             id: None,
             kind: KIND.name.into(),
             at: Span(Default::default()),
@@ -70,7 +70,7 @@ impl Request {
             roles: Roles::default(),
             params: Default::default(),
             ..ScriptedFault::default()
-        }));
+        });
         Ok(())
     }
 }

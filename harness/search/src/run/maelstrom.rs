@@ -38,7 +38,7 @@ pub fn traced_defaults(given: &PartialSettings) -> PartialSettings {
     let length = given.time_limit.map_or(TIME_LIMIT, |it| it.0);
     let duration = FAULT_DURATION.min(length / 3);
     let duration = Duration::from_millis(duration.as_millis().max(1) as u64);
-    update!(PartialSettings {
+    PartialSettings {
         nodes: Some(nodes),
         clients: Some(nodes.saturating_mul(2).max(10)),
         rate: Some((OPERATIONS / length.as_secs_f64()).round().clamp(5.0, 100.0)),
@@ -52,7 +52,7 @@ pub fn traced_defaults(given: &PartialSettings) -> PartialSettings {
         time_limit: Some(Span(TIME_LIMIT)),
         recovery_limit: Some(Span(Duration::from_mins(2))),
         ..PartialSettings::default()
-    })
+    }
 }
 
 /// The heuristics of a run. With faults, the backend `traced-stdio` also enables the guided

@@ -110,10 +110,7 @@ pub fn vary(scenario: &Settings, heuristics: Heuristics, seed: u64) -> Option<Se
     });
     let kept = scenario.heuristics().iter().filter(|name| !is_marker(name)).cloned();
     let names = Vec::from_iter(drawn.map(|it| it.1.name().to_owned()).chain(kept));
-    Some(update!(Settings {
-        heuristics: Some(names).filter(|it| !it.is_empty()),
-        ..scenario.clone()
-    }))
+    Some(Settings { heuristics: Some(names).filter(|it| !it.is_empty()), ..scenario.clone() })
 }
 
 /// The settings of this seed, if the heuristic `long-faults` leaves some to be drawn.

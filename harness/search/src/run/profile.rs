@@ -262,8 +262,8 @@ mod tests {
     #[test]
     fn a_flag_fixes_a_setting_that_the_file_leaves_to_the_seed() {
         let heuristics = Some(vec!["drawn-size".to_owned(), "drawn-rate".to_owned()]);
-        let file = update!(PartialSettings { heuristics, ..PartialSettings::default() });
-        let flags = update!(PartialSettings { nodes: Some(3), ..PartialSettings::default() });
+        let file = PartialSettings { heuristics, ..PartialSettings::default() };
+        let flags = PartialSettings { nodes: Some(3), ..PartialSettings::default() };
         assert_eq!(overlaid(file, flags).heuristics.unwrap(), ["drawn-rate"]);
     }
 

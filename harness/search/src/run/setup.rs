@@ -174,7 +174,7 @@ impl Prepared {
         let model = WorkloadModel { name: first.model.clone(), init: first.init.clone() };
         let scenario = self.recorded_settings(seed);
 
-        let mut manifest = Manifest::new(update!(RunManifest {
+        let mut manifest = Manifest::new(RunManifest {
             started_at_unix_ns: epoch_ns,
             traces,
             nodes: nodes.to_vec(),
@@ -201,19 +201,19 @@ impl Prepared {
             backend: Some(self.backend().name().to_owned()),
             tolerated_failures: system::model::tolerated(
                 &self.built.system.model,
-                self.scenario.nodes
+                self.scenario.nodes,
             ),
             confirmations: promised.map(|it| it.depth),
             block_interval: promised.map(|it| results::Span(it.block_interval)),
             unsupported_triggers: super::faults::unsupported_triggers(
                 &self.scenario,
                 &self.built.system,
-                describe
+                describe,
             ),
             real_election_timeout_ms_max: Some(self.timing().election_timeout_ms_max),
             several_leaders_a_term: self.built.system.terms == system::Terms::SeveralLeaders,
             ..RunManifest::new(run_dir.id(), scenario, model, self.built.system.model.clone())
-        }));
+        });
 
         if self.backend().is_traced() {
             manifest.virtual_unix_ns = Some(begins_ns(self.scenario.date));

@@ -55,7 +55,7 @@ impl Prepared {
 
     fn tolerates_group(&self, group: &str) -> bool {
         let faults = vec![group.to_owned()];
-        let scenario = update!(Settings { faults, ..self.scenario.clone() });
+        let scenario = Settings { faults, ..self.scenario.clone() };
         faults::choose(&scenario, &self.built.system, self.built.describe.as_ref()).is_ok()
     }
 
@@ -265,7 +265,7 @@ impl Prepared {
         let Some(id) = &self.scenario.situation else { return Ok(None) };
         let case = cases::named(id).map_err(|why| UsageError(format!("`situation`: {why}")))?;
 
-        let rest = update!(Settings { situation: None, ..self.scenario.clone() });
+        let rest = Settings { situation: None, ..self.scenario.clone() };
         if is_scripted(&rest) || self.promises_quiet_times() {
             let why = "cannot be combined with another script, an upgrade or `availability`";
             return Err(UsageError(format!("`situation` {why}")));
@@ -289,12 +289,12 @@ impl Prepared {
 
     /// The variation of a case that this seed draws.
     pub(super) fn variation(&self, case: &Case, seed: u64) -> Settings {
-        let mut base = update!(Settings {
+        let mut base = Settings {
             situation: None,
             nodes: case.nodes().unwrap_or(self.scenario.nodes),
             options: self.fixed_options(),
             ..self.scenario.clone()
-        });
+        };
         forget_markers(&mut base);
         if self.heuristics.has(Heuristic::LongRecovery) {
             pace::allow_state_transfer(&mut base);

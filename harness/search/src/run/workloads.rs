@@ -513,7 +513,7 @@ mod tests {
     }
 
     fn parts(workload: &str, promises: &str) -> Result<Vec<Part>, String> {
-        let scenario = update!(Settings { workload: workload.into(), ..Settings::default() });
+        let scenario = Settings { workload: workload.into(), ..Settings::default() };
         let workloads =
             Workloads::new(&scenario, &system(promises)).map_err(|error| error.to_string())?;
         let settings = workloads::Settings {

@@ -116,12 +116,11 @@ impl List {
         frontend: &dyn Frontend,
     ) -> Result<Vec<Bug>, String> {
         let wanted = flags.bug.take();
-        let defaults =
-            update!(PartialSettings { mode: Some(Mode::Lockstep), ..PartialSettings::default() });
+        let defaults = PartialSettings { mode: Some(Mode::Lockstep), ..PartialSettings::default() };
         let defaults = defaults.overlaid_by(self.scenario);
         let resolved = |own: PartialSettings| {
             let scenario = defaults.clone().overlaid_by(own).overlaid_by(flags.clone());
-            resolve_for_search(update!(PartialSettings { seed: None, ..scenario }))
+            resolve_for_search(PartialSettings { seed: None, ..scenario })
                 .map_err(|error| error.to_string())
         };
 

@@ -235,7 +235,7 @@ fn scripted(
     fault: &[ScriptedFault],
     healed: Duration,
 ) -> Settings {
-    let mut cut = update!(Settings { op: op.to_vec(), fault: fault.to_vec(), ..scenario.clone() });
+    let mut cut = Settings { op: op.to_vec(), fault: fault.to_vec(), ..scenario.clone() };
     if let Some(last) = op.last().filter(|it| it.at >= scenario.time_limit) {
         cut.time_limit = Span(last.at.0 + Duration::from_millis(1));
         for fault in &mut cut.fault {

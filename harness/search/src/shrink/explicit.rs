@@ -37,7 +37,7 @@ pub fn of_run(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error> {
 /// A file of the run cannot be read.
 pub fn with_operations(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error> {
     let scenario = with_faults(run, manifest)?;
-    Ok(update!(Settings { op: recorded_script(run, manifest), ..scenario }))
+    Ok(Settings { op: recorded_script(run, manifest), ..scenario })
 }
 
 fn recorded_script(run: &RunDir, manifest: &Manifest) -> Vec<ScriptedOp> {
@@ -68,7 +68,7 @@ pub fn faults_with_timeouts(
 
 fn pinned(events: &[FaultEvent], manifest: &Manifest) -> Vec<ScriptedFault> {
     let faults = scripted_faults(events, manifest.times.ready.unwrap_or(0)).into_iter();
-    faults.map(|it| update!(ScriptedFault { roles: Roles::default(), ..it })).collect()
+    faults.map(|it| ScriptedFault { roles: Roles::default(), ..it }).collect()
 }
 
 /// The run's scenario with its seed and scripted faults. The workload is unchanged.
@@ -96,7 +96,7 @@ pub fn with_faults(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error>
     let healed = manifest.times.healed_at.filter(|_| !manifest.scenario.episodes().is_empty());
     let length =
         healed.map(|it| Span(Duration::from_millis(it.saturating_sub(ready_ns) / 1_000_000 + 1)));
-    Ok(update!(Settings {
+    Ok(Settings {
         time_limit: length.unwrap_or(manifest.scenario.time_limit),
         seed: Some(manifest.seed),
         faults: vec!["none".into()],
@@ -105,7 +105,7 @@ pub fn with_faults(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error>
         keep_roles: keep_roles.filter(|_| *mode != Mode::Lockstep),
         episode: None,
         ..manifest.scenario.clone()
-    }))
+    })
 }
 
 /// The operations of the workload, in the order of their invocations. Each write has the position
@@ -122,7 +122,7 @@ pub(super) fn operations(run: &RunDir, manifest: &Manifest) -> Vec<Operation> {
         // A refusal at its first node would make a transaction miss its turns.
         let was_served = manifest.internal.has_sql && op.completed["type"] == "ok";
         let server = if was_served { &op.completed } else { record };
-        let scripted = update!(ScriptedOp {
+        let scripted = ScriptedOp {
             client: record["client"].as_str()?.strip_prefix('c')?.parse().ok()?,
             at: Span(Duration::from_nanos(op.time().checked_sub(ready)?)),
             f: record["f"].as_str()?.to_owned(),
@@ -132,7 +132,7 @@ pub(super) fn operations(run: &RunDir, manifest: &Manifest) -> Vec<Operation> {
             node: server["node"].as_str().map(Into::into),
             statements: serde_json::from_value(record["statements"].clone()).unwrap_or_default(),
             ..ScriptedOp::default()
-        });
+        };
         Some(Operation { recorded: op, scripted })
     };
 

@@ -32,7 +32,7 @@ pub fn episodes_until(
     let last = Log::read(run).ok()??.played.into_iter().rfind(is_early)?.episode;
     let end = scenario.episodes().iter().rposition(|it| *it == last)?;
     let episode = Some(scenario.episodes()[..=end].to_vec());
-    Some(update!(Settings { episode, ..scenario.clone() }))
+    Some(Settings { episode, ..scenario.clone() })
 }
 
 /// The time at which the workload, which continues through the recovery phase, gave way to the
@@ -70,7 +70,10 @@ mod tests {
         let trace: String = (0..9).map(|seq| format!("{{\"t_ns\":{}}}\n", seq * 700)).collect();
         std::fs::write(run.node_trace(&"n2".into(), 1), trace).unwrap();
         let times = TimeMarks { ready: Some(500), healed_at: Some(8_500), ..TimeMarks::default() };
-        let manifest = update!(Manifest { times, ..cluster::testing::manifest() });
+        let manifest = Manifest::new(results::RunManifest {
+            times,
+            ..(*cluster::testing::manifest()).clone()
+        });
         let at = |evidence: Json| {
             let finding = Finding::of_json("x", "x".into(), "", evidence);
             finding_time(&run, &manifest, &finding).map(|at| at.as_nanos())

@@ -130,10 +130,7 @@ impl Job<'_> {
     pub fn marked(&self, scenario: &Settings) -> Settings {
         // A seeded bug gets no default mark: `run --regressions` tests it with and without the bug.
         let default = self.target.scenario.bug.is_empty().then_some(Mark::MustFail);
-        update!(Settings {
-            mark: self.mark.or(self.target.scenario.mark).or(default),
-            ..scenario.clone()
-        })
+        Settings { mark: self.mark.or(self.target.scenario.mark).or(default), ..scenario.clone() }
     }
 
     /// The failure to preserve, if it is known yet.
@@ -165,7 +162,7 @@ pub fn target(path: &Path) -> Result<Target, String> {
         if violated.is_empty() {
             return Err(format!("run {} violates nothing: there is nothing to shrink", run.id()));
         }
-        let scenario = update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
+        let scenario = Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() };
         return Ok(Target {
             scenario,
             run: Some(RecordedRun { run, manifest, verdict }),

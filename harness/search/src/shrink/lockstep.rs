@@ -476,18 +476,18 @@ fn start(job: &Job<'_>) -> Result<Option<Start>, String> {
     }
 
     job.frontend.step("looking for the failure in lockstep");
-    let given = update!(Settings { mode: Mode::Lockstep, ..target.scenario.clone() });
+    let given = Settings { mode: Mode::Lockstep, ..target.scenario.clone() };
     // A script must keep its length, and a traced run its rate.
     let is_traced = job.prepared.lockstep_backend().is_some_and(|it| it.is_traced());
     let is_scripted = !given.op.is_empty() || !given.fault.is_empty();
     let is_fixed = is_traced || is_scripted && !is_in_real_time;
     let search = match is_fixed {
         true => given,
-        false => update!(Settings {
+        false => Settings {
             time_limit: Span(given.time_limit.0.min(SEARCH_LENGTH)),
             rate: given.rate.or(Some(SEARCH_RATE)),
             ..given
-        }),
+        },
     };
 
     let own = target.scenario.seed.map(|seed| seed..seed.saturating_add(1));
@@ -521,12 +521,12 @@ fn recorded_faults(
     };
     job.frontend.step("trying the recorded faults in lockstep");
     let recorded = explicit::with_faults(run, manifest).map_err(|error| error.to_string())?;
-    let recorded = update!(Settings {
+    let recorded = Settings {
         mode: Mode::Lockstep,
         system: job.target.scenario.system.clone(),
         rate: recorded.rate.or(Some(SEARCH_RATE)),
         ..recorded
-    });
+    };
     let began = Instant::now();
     let is_over = || job.is_over(Duration::ZERO) || began.elapsed() >= limit;
     let first = manifest.seed;
@@ -560,13 +560,11 @@ fn start_from_run(
     show: Show<'_>,
 ) -> Result<Start, String> {
     let text = |error: results::Error| error.to_string();
-    let common = |one: Settings| {
-        update!(Settings {
-            mode: Mode::Lockstep,
-            system: scenario.system.clone(),
-            min_ok: 1,
-            ..one
-        })
+    let common = |one: Settings| Settings {
+        mode: Mode::Lockstep,
+        system: scenario.system.clone(),
+        min_ok: 1,
+        ..one
     };
 
     let verdict = judge::stored_verdict(&run).map_err(text)?;
@@ -579,7 +577,7 @@ fn start_from_run(
     let found_at = violated.and_then(|found| finding_time(run, manifest, found));
     let subject = violated.map(|found| Subject::of(run, &found.check));
 
-    let own = update!(Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() });
+    let own = Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() };
     let mut candidates = Vec::from_iter(episodes_until(run, &own, found_at));
     // A script of many episodes would hardly repeat their races, so it is tried only with few faults.
     let has_episodes = own.episodes().len() > SMALL_FAULTS;
@@ -609,8 +607,9 @@ fn start_from_run(
     candidates.push(own);
     let full: Vec<Settings> = candidates.into_iter().map(common).flat_map(with_prefix).collect();
 
-    let with_short_recovery = |one: &Settings| {
-        update!(Settings { recovery_limit: seed_search::recovery_limit(one, check), ..one.clone() })
+    let with_short_recovery = |one: &Settings| Settings {
+        recovery_limit: seed_search::recovery_limit(one, check),
+        ..one.clone()
     };
     let short = full.iter().filter(|_| !is_traced).map(with_short_recovery);
     let mut candidates: Vec<Settings> = short.chain(full.iter().cloned()).collect();

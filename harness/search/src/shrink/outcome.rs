@@ -187,7 +187,7 @@ impl Shrunk {
         let path = issue::beside(&self.path);
         self.script = issue.script.write_beside(&path)?;
 
-        let scenario = update!(Settings { mark: None, expect: None, ..self.scenario.clone() });
+        let scenario = Settings { mark: None, expect: None, ..self.scenario.clone() };
         let page = issue.page(&self.trials, &scenario, self.script.as_deref());
         let page = originals::restore(page, &self.scenario, &job.prepared.build());
         results::write_atomically(&path, page.as_bytes())
@@ -332,11 +332,11 @@ fn render(
     let (schedule, binaries) = (job.prepared.schedule_version(), job.prepared.build());
     let mut expect = Expectation::new(violated.to_owned(), signature);
     expect.evidence =
-        Some(update!(FailureEvidence { failed, runs, schedule, binaries, ..Default::default() }));
+        Some(FailureEvidence { failed, runs, schedule, binaries, ..Default::default() });
 
     let expect = Some(expect);
     let comments = Vec::from_iter(comments.iter().map(|it| seen::masked(it)));
-    let scenario = update!(Settings { expect, ..scenario });
+    let scenario = Settings { expect, ..scenario };
     originals::restore(
         scenario.to_toml_for(&comments, &crate::run::resolve),
         &scenario,

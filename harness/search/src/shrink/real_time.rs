@@ -144,12 +144,12 @@ fn plan(job: &Job<'_>, check: &Signature) -> Result<Vec<Settings>, results::Erro
     };
 
     // A short candidate must not be judged vacuous.
-    let full = update!(Settings {
+    let full = Settings {
         system: scenario.system.clone(),
         seed: Some(scenario.seed.unwrap_or(1)),
         min_ok: 1,
         ..full
-    });
+    };
     let starts = starting_points(full, found_at);
 
     let seconds = |one: &Settings| (one.time_limit.0 + overhead).as_secs_f64();
@@ -183,7 +183,7 @@ fn plan(job: &Job<'_>, check: &Signature) -> Result<Vec<Settings>, results::Erro
 pub fn starting_points(full: Settings, found_at: Option<Duration>) -> Vec<Settings> {
     let throttled = |one: &Settings| {
         let rate = Some(one.rate.map_or(LOW_RATE, |rate| rate.min(LOW_RATE)));
-        (one.op.is_empty() && one.rate != rate).then(|| update!(Settings { rate, ..one.clone() }))
+        (one.op.is_empty() && one.rate != rate).then(|| Settings { rate, ..one.clone() })
     };
     let prefix = found_at.and_then(|found_at| truncate_after(&full, found_at));
     let lengths = prefix.into_iter().chain([full]);

@@ -118,8 +118,7 @@ impl SmallRunSearch {
             faults.push("none".to_owned());
         }
 
-        let failed =
-            update!(Settings { system: job.target.scenario.system.clone(), ..drawn.clone() });
+        let failed = Settings { system: job.target.scenario.system.clone(), ..drawn.clone() };
         let options = job.prepared.nodes_options();
         let first = manifest.seed.wrapping_add(1);
         let templates = templates(&failed, check, &faults, options);
@@ -140,8 +139,7 @@ impl SmallRunSearch {
         };
         for name in numeric_options(job.prepared.nodes_options()) {
             let Some(trial) = lowered_to_one(&smallest, &name) else { continue };
-            let Some(finished) = job.launcher.run(&update!(Settings { seed: Some(seed), ..trial }))
-            else {
+            let Some(finished) = job.launcher.run(&Settings { seed: Some(seed), ..trial }) else {
                 continue;
             };
             let _ = std::fs::remove_dir_all(finished.run_dir.path());
@@ -202,7 +200,7 @@ fn templates(
 ) -> Vec<Settings> {
     let shortest = Duration::from_millis(failed.timing.election_timeout_ms_max) * TIMEOUTS_MIN;
     let longest = failed.time_limit.0;
-    let base = update!(Settings {
+    let base = Settings {
         seed: None,
         draws: Draws::ByTime,
         recovery_limit: recovery_limit(failed, check),
@@ -212,17 +210,15 @@ fn templates(
         expect: None,
         mark: None,
         ..failed.clone()
-    })
+    }
     .unbranched();
 
     let lowered = lowered(options, &base.options);
-    let of = |length: Duration, nodes: u32, options: &Values| {
-        update!(Settings {
-            time_limit: Span(length.min(longest)),
-            nodes,
-            options: options.clone(),
-            ..base.clone()
-        })
+    let of = |length: Duration, nodes: u32, options: &Values| Settings {
+        time_limit: Span(length.min(longest)),
+        nodes,
+        options: options.clone(),
+        ..base.clone()
     };
 
     let few = if has_fixed_size(&base) { base.nodes } else { base.nodes.min(NODES_MIN) };
@@ -290,13 +286,11 @@ pub fn pin(
 ) -> Option<Settings> {
     shrinker.report("pinning random choices", best);
     let seed = best.seed.unwrap_or(0).wrapping_add(round * PIN_SEEDS + 1);
-    let pinned = |offset: u64| {
-        update!(Settings {
-            draws: Draws::ByTime,
-            seed: Some(seed.wrapping_add(offset)),
-            options: with_steady_timeouts(&best.options, options),
-            ..best.clone()
-        })
+    let pinned = |offset: u64| Settings {
+        draws: Draws::ByTime,
+        seed: Some(seed.wrapping_add(offset)),
+        options: with_steady_timeouts(&best.options, options),
+        ..best.clone()
     };
     let candidates: Vec<Settings> = (0..PIN_SEEDS).map(pinned).map(Settings::unbranched).collect();
     let at = shrinker.first_failing(&candidates)?;
@@ -318,16 +312,16 @@ fn with_steady_timeouts(values: &Values, options: &Options) -> Values {
 pub fn unpin(shrinker: &Shrinker<'_>, best: Settings, recovery_limit: Span) -> Settings {
     shrinker.report("unpinning random choices", &best);
     let defaults = Settings::of_mode(best.mode);
-    let restored = update!(Settings { recovery_limit, ..best.clone() });
+    let restored = Settings { recovery_limit, ..best.clone() };
     let seed = best.seed.unwrap_or(0);
     let unpinned = |offset: u64| {
         let mut unpinned = restored.clone();
         unpinned.options.remove(STEADY_TIMEOUTS);
-        update!(Settings {
+        Settings {
             draws: defaults.draws,
             seed: Some(seed.wrapping_add(offset)),
             ..unpinned.unbranched()
-        })
+        }
     };
     let candidates = match best.draws == defaults.draws {
         true => vec![restored],
@@ -363,12 +357,12 @@ mod tests {
     #[test]
     fn templates_grow_from_the_smallest_to_the_size_of_the_failing_run() {
         let values = [("snapshot".to_owned(), json!(40)), ("lease".to_owned(), json!(10))];
-        let failed = update!(Settings {
+        let failed = Settings {
             nodes: 5,
             seed: Some(7),
             options: values.clone().into(),
             ..Settings::of_mode(Mode::Lockstep)
-        });
+        };
         let kinds = ["kill-one".to_owned()];
         let all = templates(&failed, &"linearizable".into(), &kinds, &options());
         let (first, last) = (&all[0], &all[all.len() - 1]);

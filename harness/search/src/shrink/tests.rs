@@ -49,7 +49,7 @@ impl Runner for Endless {
 #[test]
 fn a_failure_cancels_the_later_candidates_of_its_batch() {
     let shrinker = Shrinker::new(&Endless, &Signature::default(), 3, &|| false);
-    let candidates = [1, 2, 3].map(|seed| update!(Settings { seed: Some(seed), ..large() }));
+    let candidates = [1, 2, 3].map(|seed| Settings { seed: Some(seed), ..large() });
     assert_eq!(shrinker.first_failing(&candidates), Some(0));
     assert_eq!((shrinker.runs(), shrinker.rate()), (3, Rate { failed: 1, runs: 1 }));
 }
@@ -70,37 +70,35 @@ fn large() -> Settings {
         .map(|id| match id % 3 {
             0 => fault(id, "kill-minority", 100 + u64::from(id) * 60, &["n1", "n4"]),
             1 => fault(id, "pause-one", 100 + u64::from(id) * 60, &["n2"]),
-            _ => update!(ScriptedFault {
+            _ => ScriptedFault {
                 params: serde_json::from_value(json!({
                     "effect": "drop", "probability": 0.3,
                     "links": ["n1->n2", "n2->n1", "n2->n3", "n3->n2"],
                 }))
                 .unwrap(),
                 ..fault(id, "drop-all", 100 + u64::from(id) * 60, &["n1", "n2", "n3"])
-            }),
+            },
         })
         .collect();
     let op = (0..200)
-        .map(|number| {
-            update!(ScriptedOp {
-                client: number % 5,
-                at: ms(u64::from(number) * 10),
-                f: "write".into(),
-                key: Some(json!("k0")),
-                value: json!(number),
-                node: None,
-                ..ScriptedOp::default()
-            })
+        .map(|number| ScriptedOp {
+            client: number % 5,
+            at: ms(u64::from(number) * 10),
+            f: "write".into(),
+            key: Some(json!("k0")),
+            value: json!(number),
+            node: None,
+            ..ScriptedOp::default()
         })
         .collect();
-    update!(Settings {
+    Settings {
         seed: Some(5),
         faults: vec!["none".into()],
         fault,
         op,
         time_limit: ms(4_000),
         ..Settings::default()
-    })
+    }
 }
 
 fn shrunk(fails: impl Fn(&Settings) -> bool + Sync) -> (Settings, u64) {
@@ -157,7 +155,7 @@ fn lowering_an_option_lets_operations_be_removed() {
     let shrinker =
         Shrinker::new(&fake, &"wanted".into(), 2, &|| false).with_numeric_options(names.into());
     let options = [("chunk".to_owned(), json!(64)), ("entries".to_owned(), json!(10))];
-    let smallest = reduce(&shrinker, update!(Settings { options: options.into(), ..large() }));
+    let smallest = reduce(&shrinker, Settings { options: options.into(), ..large() });
     assert_eq!((smallest.op.len(), entries(&smallest)), (1, 1));
 }
 
@@ -170,7 +168,7 @@ fn pinning_and_unpinning_find_seeds_that_fail() {
     };
     let fake = Fake { fails, runs: AtomicU64::new(0) };
     let shrinker = Shrinker::new(&fake, &"wanted".into(), 2, &|| false);
-    let quick = update!(Settings { recovery_limit: ms(900), ..large() });
+    let quick = Settings { recovery_limit: ms(900), ..large() };
     let pinned = seed_search::pin(&shrinker, &quick, &options, 0).unwrap();
     assert_eq!((pinned.draws, pinned.seed, &pinned.op), (Draws::ByTime, Some(30), &quick.op));
     let again = seed_search::pin(&shrinker, &quick, &options, 1).unwrap();
@@ -249,7 +247,7 @@ fn has(scenario: &Settings, id: u32) -> bool {
 
 #[test]
 fn real_time_starts_from_the_cheapest_scenario_that_fails() {
-    let full = update!(Settings { op: Vec::new(), ..large() });
+    let full = Settings { op: Vec::new(), ..large() };
     let found_at = Some(Duration::from_millis(700));
     let starts = real_time::starting_points(full.clone(), found_at);
     let sizes: Vec<_> =
@@ -274,7 +272,7 @@ fn real_time_starts_from_the_cheapest_scenario_that_fails() {
 
 #[test]
 fn the_statistical_oracle_keeps_the_required_faults() {
-    let full = update!(Settings { op: Vec::new(), rate: Some(100.0), ..large() });
+    let full = Settings { op: Vec::new(), rate: Some(100.0), ..large() };
     let percent = |one: &Settings| if has(one, 6) && has(one, 15) { 70 } else { 2 };
     let runner = Flaky { percent, runs: AtomicU64::new(0) };
     let kept = Mutex::new(Vec::new());
@@ -294,13 +292,13 @@ fn the_statistical_oracle_keeps_the_required_faults() {
 
 #[test]
 fn episodes_shrink_to_those_that_matter() {
-    let named = |it: u32| update!(Episode { subject: it.to_string(), ..Episode::default() });
+    let named = |it: u32| Episode { subject: it.to_string(), ..Episode::default() };
     let episode = Some(Vec::from_iter((0..50).map(named)));
     for needed in [vec![named(48)], vec![named(7), named(49)]] {
         let fails = |it: &Settings| needed.iter().all(|one| it.episodes().contains(one));
         let fake = Fake { fails, runs: AtomicU64::new(0) };
         let shrinker = Shrinker::new(&fake, &"wanted".into(), 2, &|| false);
-        let all = update!(Settings { episode: episode.clone(), ..Settings::default() });
+        let all = Settings { episode: episode.clone(), ..Settings::default() };
         assert_eq!(reduce(&shrinker, all).episodes(), needed);
     }
 }

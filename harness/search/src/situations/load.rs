@@ -67,12 +67,12 @@ enum Purpose {
 impl Load {
     /// The settings with which the suite demands progress.
     pub fn demanding(base: Settings) -> Settings {
-        update!(Settings {
+        Settings {
             availability: Some(true),
             rate: Some(RATE),
             op_timeout: base.op_timeout.max(Span(OP_TIMEOUT_MIN)),
             ..base
-        })
+        }
     }
 
     /// The fault outlasts the longest outage that `terms` permit for a [`Load::demanding`] run.
@@ -146,7 +146,7 @@ impl Load {
     }
 
     fn add(&mut self, kind: &str, at: Duration, lasts: Duration, targets: &[Node], params: Json) {
-        self.run.fault.push(update!(ScriptedFault {
+        self.run.fault.push(ScriptedFault {
             // The first fault is the decisive one.
             id: Some(MARKS + self.run.fault.len() as u32),
             kind: kind.to_owned(),
@@ -156,7 +156,7 @@ impl Load {
             roles: Roles { leader: Some(self.id(LEADER)), node: None },
             params: params.as_object().cloned().unwrap_or_default(),
             ..ScriptedFault::default()
-        }));
+        });
     }
 
     /// The links from some nodes to others.
@@ -205,7 +205,7 @@ impl Load {
 
     pub fn finish(self) -> Settings {
         let time_limit = Span(self.start + self.length + self.rest);
-        update!(Settings { time_limit, faults: Vec::new(), ..self.run })
+        Settings { time_limit, faults: Vec::new(), ..self.run }
     }
 }
 
@@ -244,14 +244,14 @@ pub fn large_values(load: &mut Load, is_second: bool) {
     let interval = (load.start + load.length + load.rest) / (2 * LARGE_WRITES + 1);
     for nth in 0..2 * LARGE_WRITES {
         let is_write = nth % 2 == 0;
-        load.run.op.push(update!(ScriptedOp {
+        load.run.op.push(ScriptedOp {
             client: nth % load.run.clients,
             at: Span(interval * nth),
             f: if is_write { "write" } else { "read" }.to_owned(),
             key: Some(json!(format!("k{}", nth / 2 % 4))),
             value: if is_write { json!(format!("{nth:x<bytes$}")) } else { Json::Null },
             ..ScriptedOp::default()
-        }));
+        });
     }
     load.run.min_ok = 1;
 }

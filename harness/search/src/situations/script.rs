@@ -170,7 +170,7 @@ impl Script {
     fn fault(&mut self, kind: &str, since: Duration, targets: Vec<NodeId>, params: Json) {
         let mut params = params.as_object().cloned().unwrap_or_default();
         params.entry(STAGE).or_insert(json!(true));
-        self.faults.push(update!(ScriptedFault {
+        self.faults.push(ScriptedFault {
             id: None,
             kind: kind.to_owned(),
             at: Span(since),
@@ -181,7 +181,7 @@ impl Script {
             roles: Roles::default(),
             params,
             ..ScriptedFault::default()
-        }));
+        });
     }
 
     fn links(&self, pairs: impl Iterator<Item = (Node, Node)>) -> Vec<String> {
@@ -404,7 +404,7 @@ impl Script {
     }
 
     fn operation(&mut self, node: Node, f: &str, key: usize, value: Json) {
-        self.operations.push(update!(ScriptedOp {
+        self.operations.push(ScriptedOp {
             client: (self.operations.len() % CLIENTS) as u32,
             at: Span(self.now),
             f: f.to_owned(),
@@ -412,7 +412,7 @@ impl Script {
             value,
             node: Some(self.id(node)),
             ..ScriptedOp::default()
-        }));
+        });
     }
 
     /// Heals the cluster and writes, so that all logs must converge.
@@ -430,7 +430,7 @@ impl Script {
             fault.id.get_or_insert(default);
         }
 
-        update!(Settings {
+        Settings {
             nodes: ALL.len() as u32,
             clients: self.operations.len().min(CLIENTS) as u32,
             op_timeout: Span(self.duration(1.0)),
@@ -440,6 +440,6 @@ impl Script {
             fault: self.faults,
             op: self.operations,
             ..base
-        })
+        }
     }
 }

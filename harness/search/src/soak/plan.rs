@@ -172,11 +172,11 @@ impl Variation {
         let plain = || serde_json::from_str(value).unwrap_or_else(|_| Json::from(value));
         if let Some(option) = self.key.strip_prefix(OPTION) {
             let options = [(option.to_owned(), plain())].into();
-            return Ok(update!(PartialSettings { options, ..PartialSettings::default() }));
+            return Ok(PartialSettings { options, ..PartialSettings::default() });
         }
         if let Some(name) = self.key.strip_prefix("env.") {
             let env = [(name.to_owned(), value.to_owned())].into();
-            return Ok(update!(PartialSettings { env, ..PartialSettings::default() }));
+            return Ok(PartialSettings { env, ..PartialSettings::default() });
         }
         if self.key == "seed" {
             return Err("the seed cannot be varied: --seed sets the first one".to_owned());
@@ -467,8 +467,7 @@ pub mod tests {
 
     fn combine(vary: &[&str]) -> Result<Vec<Cell>, String> {
         let vary: Result<Vec<Variation>, String> = vary.iter().map(|text| text.parse()).collect();
-        let base =
-            update!(PartialSettings { mode: Some(Mode::Lockstep), ..PartialSettings::default() });
+        let base = PartialSettings { mode: Some(Mode::Lockstep), ..PartialSettings::default() };
         cells(&base, &vary?, None, PartialSettings::resolve)
     }
 

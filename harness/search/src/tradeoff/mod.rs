@@ -92,7 +92,7 @@ impl Partition {
         }
 
         let params = [("links", json!(links)), ("effect", json!("block")), ("sides", json!(sides))];
-        let partition = update!(ScriptedFault {
+        let partition = ScriptedFault {
             id: None,
             kind: "partition-halves".to_owned(),
             at: Span(self.duration / MARGIN_DIVISOR),
@@ -103,9 +103,9 @@ impl Partition {
             roles: Roles { leader: nodes.last().cloned(), node: None },
             params: Map::from_iter(params.map(|(name, value)| (name.to_owned(), value))),
             ..ScriptedFault::default()
-        });
+        };
 
-        update!(PartialSettings {
+        PartialSettings {
             system: Some(system.to_owned()),
             nodes: Some(count),
             mode: Some(Mode::Lockstep),
@@ -114,7 +114,7 @@ impl Partition {
             fault: vec![partition],
             time_limit: Some(Span(self.time_limit())),
             ..PartialSettings::default()
-        })
+        }
     }
 }
 

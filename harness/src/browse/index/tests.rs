@@ -18,7 +18,7 @@ fn soak(folder: &Path, runs: std::ops::Range<u64>) {
     if !soak.join("plan.json").exists() {
         let plan = json!({
             "format": 1, "first_seed": 100, "is_seed_given": false, "runs": null, "length": null,
-            "cells": [{ "name": "nodes=3", "scenario": update!(Settings { nodes: 3, ..Settings::default() }) }],
+            "cells": [{ "name": "nodes=3", "scenario": Settings { nodes: 3, ..Settings::default() } }],
             "shard": { "number": 1, "of": 1 }, "began_unix_ms": 5,
         });
         fs::write(soak.join("plan.json"), plan.to_string()).unwrap();

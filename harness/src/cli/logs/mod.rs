@@ -98,8 +98,7 @@ fn kind() -> impl TypedValueParser<Value = Kind> {
 
 /// Prints the merged records of a run.
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
-    let overrides =
-        update!(Overrides { trust_embedded: arguments.trust_embedded, ..Overrides::default() });
+    let overrides = Overrides { trust_embedded: arguments.trust_embedded, ..Overrides::default() };
     let open = || Replay::open(&arguments.run, None, &overrides, &Terminal);
     let replay = (!arguments.print.is_empty()).then(open).transpose()?;
     let run =

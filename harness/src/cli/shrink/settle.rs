@@ -45,7 +45,7 @@ pub fn settle(job: &Job<'_>, base: &str) -> anyhow::Result<Conclusion> {
             .step("its seed does not fail here: looking for one under which the builds differ");
         let seeds = job.seeds.clone().take_while(|_| !job.is_over(job.budget() / 2));
         let scenarios =
-            seeds.map(|it| update!(Settings { seed: Some(it), ..scenario.clone().unbranched() }));
+            seeds.map(|it| Settings { seed: Some(it), ..scenario.clone().unbranched() });
         scenarios
             .filter_map(|it| builds.run(&it))
             .find(|it| it.pair.suspects().iter().any(is_wanted))

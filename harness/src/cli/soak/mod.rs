@@ -232,10 +232,8 @@ fn prepare(arguments: &Arguments, known: Known) -> Result<Soak, String> {
         None => PartialSettings::default(),
     };
     let first_seed = arguments.seed.or(file.seed);
-    let mut scenario = update!(PartialSettings {
-        seed: None,
-        ..search::run::overlaid(file, arguments.flags.scenario())
-    });
+    let mut scenario =
+        PartialSettings { seed: None, ..search::run::overlaid(file, arguments.flags.scenario()) };
     if arguments.base.is_some() {
         scenario.mode.get_or_insert(Mode::Lockstep);
     } else if arguments.criteria.allow_doubts {

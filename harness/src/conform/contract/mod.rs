@@ -85,11 +85,11 @@ pub fn check(request: &Request, only: Option<&str>) -> Result<Vec<Row>> {
     modes.retain(|mode| system.modes.contains(&mode.to_string()));
     let modes = request.scenario.mode.map_or(modes, |mode| vec![mode]);
 
-    let scenario = update!(PartialSettings {
+    let scenario = PartialSettings {
         mode: modes.first().copied(),
         faults: Some(Vec::new()),
         ..request.scenario.clone()
-    });
+    };
     let prepared = match request.frontend.set_up(search::run::resolve(scenario).map_err(usage)?) {
         Ok(prepared) => prepared,
         Err(SetupError::Describe(why)) => {

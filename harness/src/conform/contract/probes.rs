@@ -235,13 +235,13 @@ pub fn send(
 ) -> Result<(Run, Script)> {
     let is_virtual = subject.mode == Mode::Lockstep;
     let limit = |limit| Span(if is_virtual { limit } else { patience(limit) });
-    let scenario = update!(Settings {
+    let scenario = Settings {
         clients: 1,
         rate: Some(RATE),
         op_timeout: limit(REPLY_LIMIT.max(subject.base.op_timeout.0)),
         time_limit: limit(RUN_LIMIT),
         ..subject.with_default_options()
-    });
+    };
     let script = Script {
         cases: cases.into(),
         nodes: subject.nodes.clone(),

@@ -96,7 +96,7 @@ pub fn random(subject: &Subject) -> Result<Findings> {
     if subject.backend() != Backend::ProtocolLockstep {
         return Ok(Findings::default());
     }
-    let scenario = update!(Settings { faults: vec!["all".into()], ..subject.base.clone() });
+    let scenario = Settings { faults: vec!["all".into()], ..subject.base.clone() };
     repeated(subject, scenario, Hooks::default()).map(|(_, found)| found)
 }
 
@@ -105,7 +105,7 @@ pub fn faults(subject: &Subject) -> Result<Findings> {
     let unit = subject.election.clamp(UNIT_MIN, UNIT_MAX);
     let (fault, length) = script(subject, unit)?;
     let clients = subject.base.nodes * ledger::CLIENTS_PER_NODE;
-    let scenario = update!(Settings {
+    let scenario = Settings {
         fault,
         clients,
         rate: Some(f64::from(clients) * 4.0 / unit.as_secs_f64()),
@@ -113,7 +113,7 @@ pub fn faults(subject: &Subject) -> Result<Findings> {
         op_timeout: Span(unit * 6),
         time_limit: Span(length),
         ..subject.base.clone()
-    });
+    };
     let (keys, nodes) = (subject.has_registers.then(|| subject.system.keys()), subject.nodes.len());
     let mut hooks = Hooks::default();
     if subject.has_registers || scenario.workload == "set" {

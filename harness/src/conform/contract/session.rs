@@ -80,7 +80,7 @@ impl Session {
     pub fn start(subject: &Subject, size: u32, edit: &dyn Fn(&mut Json)) -> Result<Session> {
         let (mode, scratch) = (subject.mode, tempfile::tempdir()?);
         let dir = RunDir::create_unlinked(scratch.path(), 0, || 0)?;
-        let scenario = update!(Settings { nodes: size, ..subject.with_default_options() });
+        let scenario = Settings { nodes: size, ..subject.with_default_options() };
         let seed = scenario.seed.unwrap_or_default();
         let launcher =
             subject.prepared.for_scenario(scenario)?.launcher(seed, &dir, machine::unix_ns())?;

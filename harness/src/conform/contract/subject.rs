@@ -60,13 +60,13 @@ impl<'a> Subject<'a> {
     pub fn new(request: &'a Request, prepared: &'a Prepared, mode: Mode) -> Result<Self> {
         let (system, describe, _) = prepared.declarations();
         let defaults = system.defaults.as_deref().cloned().unwrap_or_default();
-        let scenario = update!(PartialSettings {
+        let scenario = PartialSettings {
             mode: Some(mode),
             nodes: defaults.nodes.or(Some(3)),
             faults: Some(Vec::new()),
             min_ok: Some(1),
             ..request.scenario.clone()
-        });
+        };
         let mut base = search::run::resolve(scenario).map_err(usage)?;
         let first = base.workload.split(',').next().unwrap_or_default().trim();
         let has_registers = ["register", "read-write", "revisioned-kv"].contains(&first)

@@ -64,7 +64,7 @@ pub fn compare(suite: &Suite, rows: &mut Vec<Row>) -> anyhow::Result<Vec<Cost>> 
     rows.extend(failures.min_by_key(|row| row.status != Status::Fail));
 
     let timing = suite.terms.timing;
-    let reference = update!(PartialSettings {
+    let reference = PartialSettings {
         mode: Some(Mode::Lockstep),
         seed: suite.base().seed,
         timing: TimingKeys {
@@ -73,7 +73,7 @@ pub fn compare(suite: &Suite, rows: &mut Vec<Row>) -> anyhow::Result<Vec<Cost>> 
             heartbeat_ms: Some(timing.heartbeat_ms),
         },
         ..PartialSettings::default()
-    });
+    };
     // The reference Raft refuses some timeouts, such as a range of one value.
     let reference = Suite::new(suite.request, reference).ok();
     let theirs = reference.as_ref().and_then(|it| runs(it).ok()).unwrap_or_default();

@@ -43,14 +43,14 @@ pub struct NeverServed {
 
 impl<'a> Suite<'a> {
     pub fn new(request: &'a Request<'a>, scenario: PartialSettings) -> anyhow::Result<Self> {
-        let mut base = update!(PartialSettings {
+        let mut base = PartialSettings {
             nodes: Some(script::ALL.len() as u32),
             workload: Some("register".to_owned()),
             faults: Some(Vec::new()),
             trace: Some(true),
             min_ok: Some(1),
             ..scenario
-        });
+        };
 
         let prepared = request.frontend.prepare(run::resolve(base.clone()).map_err(usage)?)?;
         let system = prepared.declarations().0;
@@ -114,7 +114,7 @@ impl<'a> Suite<'a> {
     ) -> Result<Settings, UsageError> {
         let is_second = variation % 2 == 1;
         let nodes = case.nodes().unwrap_or(self.base().nodes);
-        let base = update!(Settings { nodes, ..self.base().clone() });
+        let base = Settings { nodes, ..self.base().clone() };
 
         match case.steering {
             Steering::Stages(steer) => {
@@ -135,7 +135,7 @@ impl<'a> Suite<'a> {
         given.extend(self.prepared.fixed_options());
         given.extend(run.options.clone());
         let options = self.prepared.nodes_options().settle(&given, 0, Draws::Nothing);
-        update!(Settings { options, ..run })
+        Settings { options, ..run }
     }
 
     fn load(&self, base: Settings) -> Result<Load, UsageError> {
@@ -156,8 +156,7 @@ impl<'a> Suite<'a> {
         let Request { runtime, out, interrupts, .. } = self.request;
         let seed = scenario.seed.unwrap_or_default().wrapping_add(offset);
         let nodes = self.nodes(scenario.nodes);
-        let prepared =
-            self.prepared.for_scenario(update!(Settings { seed: Some(seed), ..scenario }))?;
+        let prepared = self.prepared.for_scenario(Settings { seed: Some(seed), ..scenario })?;
         let finished = runtime
             .block_on(prepared.run(seed, out, interrupts.receiver(seed), &mut Unwatched))
             .map_err(|UsageError(why)| anyhow!(why))?;

@@ -12,7 +12,6 @@ use crate::NodeId;
 /// and the `fresh` field of `start`. PROTOCOL.md defines the fields.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
-#[non_exhaustive]
 #[expect(missing_docs, reason = "the fields are those of the events of the same name")]
 pub struct Fact {
     pub ev: String,

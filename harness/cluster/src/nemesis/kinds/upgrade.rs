@@ -55,7 +55,7 @@ pub fn rollout(
         draw.shuffle(&mut order);
         for node in order {
             let index = faults.len() as u32;
-            let script = update!(ScriptedFault {
+            let script = ScriptedFault {
                 id: Some(FIRST_ID + index),
                 kind: kind.name.to_owned(),
                 at: Span(interval * (index + 1)),
@@ -66,7 +66,7 @@ pub fn rollout(
                 roles: Roles::default(),
                 params: Map::new(),
                 ..ScriptedFault::default()
-            });
+            };
             faults.push((script, kind));
         }
     }

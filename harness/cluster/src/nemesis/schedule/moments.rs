@@ -81,26 +81,23 @@ pub fn trigger_of(moment: &Moment) -> EventTrigger {
             };
             let fields =
                 field.map(|(name, expected)| (name.to_owned(), value(expected))).into_iter();
-            update!(EventTrigger {
+            EventTrigger {
                 trace: Some(ev.into()),
                 fields: fields.collect(),
                 ..EventTrigger::default()
-            })
+            }
         }
-        When::TraceOfMany(ev, field, least) => update!(EventTrigger {
+        When::TraceOfMany(ev, field, least) => EventTrigger {
             trace: Some(ev.into()),
             fields: Map::from_iter([(field.to_owned(), json!({ "min_length": least }))]),
             ..EventTrigger::default()
-        }),
-        When::Arrives(kind) => update!(EventTrigger {
+        },
+        When::Arrives(kind) => EventTrigger {
             message: Some(kind.into()),
             point: Some(Point::Arriving),
             ..EventTrigger::default()
-        }),
-        When::Sent(kind) => {
-            update!(EventTrigger { message: Some(kind.into()), ..EventTrigger::default() })
-        }
-        _ => EventTrigger::default(),
+        },
+        When::Sent(kind) => EventTrigger { message: Some(kind.into()), ..EventTrigger::default() },
     }
 }
 
@@ -231,7 +228,7 @@ impl Condition {
                 // The script's `point` overrides the moment's.
                 let point = trigger.point.or(named.point);
                 let (trace, message) = (named.trace, named.message);
-                update!(EventTrigger { trace, message, fields, point, ..trigger.clone() })
+                EventTrigger { trace, message, fields, point, ..trigger.clone() }
             }
         };
         let event = match (base.trace, base.message) {
@@ -415,18 +412,16 @@ mod tests {
     fn a_moment_name_resolves_to_its_trigger() {
         for moment in all() {
             trigger_of(moment).validate().unwrap();
-            let by_name = Condition::new(&update!(EventTrigger {
+            let by_name = Condition::new(&EventTrigger {
                 moment: Some(moment.name.into()),
                 ..EventTrigger::default()
-            }))
+            })
             .unwrap();
             let explicit = Condition::new(&trigger_of(moment)).unwrap();
             assert_eq!(by_name.event, explicit.event, "{}", moment.name);
         }
-        let unknown = update!(EventTrigger {
-            moment: Some("leader-electd".into()),
-            ..EventTrigger::default()
-        });
+        let unknown =
+            EventTrigger { moment: Some("leader-electd".into()), ..EventTrigger::default() };
         assert!(Condition::new(&unknown).unwrap_err().contains("leader-elected"));
     }
 

@@ -28,7 +28,7 @@ impl Faults {
         lasts: Option<Duration>,
         cause: Cause,
     ) -> FaultId {
-        let script = update!(ScriptedFault { lasts: lasts.map(Span), ..ScriptedFault::default() });
+        let script = ScriptedFault { lasts: lasts.map(Span), ..ScriptedFault::default() };
         let mut fault = PendingFault::unscripted(script, kind);
         if kind.group == Some(Group::Disk) {
             fault.params.insert("skip".into(), 0.into());

@@ -210,11 +210,11 @@ impl PendingFault {
 
 /// The condition that holds `after` the `count`-th occurrence of a moment.
 fn condition(moment: &Moment, count: u32, after: Duration) -> Condition {
-    let trigger = update!(EventTrigger {
+    let trigger = EventTrigger {
         count: Some(count).filter(|count| *count > 1),
         after: Some(Span(after)).filter(|after| !after.0.is_zero()),
         ..moments::trigger_of(moment)
-    });
+    };
     Condition::new(&trigger).expect("a moment's trigger names an event")
 }
 
@@ -477,7 +477,7 @@ mod tests {
 
     fn scripted(id: u32, at_ms: u64, when: Option<Json>) -> PendingFault {
         let kind = nemesis::by_name("kill-one").unwrap();
-        let script = update!(ScriptedFault {
+        let script = ScriptedFault {
             id: Some(id),
             kind: kind.name.into(),
             at: Span(Duration::from_millis(at_ms)),
@@ -488,7 +488,7 @@ mod tests {
             roles: Roles::default(),
             params: Map::new(),
             ..ScriptedFault::default()
-        });
+        };
         PendingFault::scripted(script, kind, 0)
     }
 

@@ -121,6 +121,10 @@ pub struct Restarts {
 }
 
 impl Restarts {
+    pub fn new(hook: Option<[Option<String>; 2]>) -> Restarts {
+        Restarts { hook, ..Restarts::default() }
+    }
+
     pub fn begin(
         &mut self,
         fault: FaultId,

@@ -65,13 +65,13 @@ impl Faults {
         let leader = nodes.likely_leader().and_then(|at| nodes.iter().nth(at));
         let spared =
             leader.map(|it| &it.id).or(plan.targets.first()).filter(|_| plan.targets.len() > 1);
-        let script = update!(ScriptedFault {
+        let script = ScriptedFault {
             id: Some(kill.id.0),
             lasts: Some(Span(lasts)),
             targets: plan.targets.iter().filter(|it| Some(*it) != spared).cloned().collect(),
             params: [("skip".to_owned(), 0.into())].into_iter().collect(),
             ..ScriptedFault::default()
-        });
+        };
         self.inject(PendingFault::unscripted(script, &DISK_STALL), now, nodes, out);
         self.triggers_rush = true;
 

@@ -142,14 +142,14 @@ impl Faults {
         // the start of the workload.
         let armed_ns = if is_new { 0 } else { nanos(trap.at) };
         let mut add = |kind: &'static FaultKind, after: Duration, is_aimed: bool, params| {
-            let when = update!(EventTrigger {
+            let when = EventTrigger {
                 site: Some(visit.site.clone()),
                 node: Some(visit.node.clone()),
                 after: Some(Span(after)).filter(|it| !it.0.is_zero()),
                 ..EventTrigger::default()
-            });
+            };
             let lasts = Some(Span(lasts.saturating_sub(after)));
-            let script = update!(ScriptedFault { lasts, params, ..ScriptedFault::default() });
+            let script = ScriptedFault { lasts, params, ..ScriptedFault::default() };
             let mut fault = PendingFault::unscripted(script, kind);
             fault.cause = Seen::Site(visit).fired(when, armed_ns, 0);
             fault.resolve_targets(&Seen::Site(visit));

@@ -72,7 +72,7 @@ fn an_extended_partition_is_healed_once_it_affects_a_message() {
     assert_eq!(advance(&mut faults, &mut nodes, 11 * MS), (0, 0));
     let next = faults.next_wakeup().expect("the counters are polled again");
     assert_eq!(advance(&mut faults, &mut nodes, next), (1, 0));
-    let met = update!(FaultCounters { messages_held: 1, ..FaultCounters::default() });
+    let met = FaultCounters { messages_held: 1, ..FaultCounters::default() };
     faults.counted(FAULT, &met, next, &mut out);
     assert!(out.is_empty(), "evidence is recorded once, after the heal: {out:?}");
     assert_eq!(advance(&mut faults, &mut nodes, next), (1, 1));
@@ -84,7 +84,7 @@ fn an_extended_partition_is_healed_once_it_affects_a_message() {
 fn a_healed_partition_excuses_silence_until_the_measured_backoff_ends() {
     let (mut faults, mut nodes) = partition();
     faults.plan.has_backoff = true;
-    let met = update!(FaultCounters { messages_dropped: 1, ..FaultCounters::default() });
+    let met = FaultCounters { messages_dropped: 1, ..FaultCounters::default() };
     faults.counted(FAULT, &met, 10 * MS, &mut Vec::new());
     let mut out = Vec::new();
     faults.advance(10 * MS, &mut nodes, &mut out);
@@ -113,8 +113,7 @@ fn a_quiet_period_begins_after_the_backoff() {
     let (mut faults, mut nodes) = all_in_force(&scripts, &Timing::default());
     faults.plan.has_backoff = true;
 
-    let (mut out, met) =
-        (Vec::new(), update!(FaultCounters { dials_held: 1, ..Default::default() }));
+    let (mut out, met) = (Vec::new(), FaultCounters { dials_held: 1, ..Default::default() });
     faults.keep_quiet(0, second);
     faults.counted(FAULT, &met, 0, &mut out);
     faults.advance(0, &mut nodes, &mut out);

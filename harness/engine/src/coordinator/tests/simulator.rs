@@ -300,8 +300,7 @@ impl Simulator {
             for action in &actions {
                 if let Action::Count(fault) = action {
                     let messages_held = self.draw().below(2);
-                    let counters =
-                        update!(FaultCounters { messages_held, ..FaultCounters::default() });
+                    let counters = FaultCounters { messages_held, ..FaultCounters::default() };
                     events.push_back(Event::Counted { fault: *fault, counters });
                 }
             }

@@ -38,12 +38,12 @@ impl<'a> Group<'a> {
         let events = BTreeSet::from_iter(
             self.library.events().iter().filter(|it| **it != "commit").map(|it| (*it).to_owned()),
         );
-        let supply = update!(Supply {
+        let supply = Supply {
             early: events.iter().filter(|it| self.library.is_early(it)).cloned().collect(),
             unordered: events.clone(),
             events: Some(events),
             ..Supply::default()
-        });
+        };
         let mut invariants = Invariants::expecting(nodes.iter().copied().cloned()).supplied(supply);
         let mut judged = Judged { findings: Vec::new(), sources: BTreeMap::new(), misplaced: None };
         for node in self.members.keys() {

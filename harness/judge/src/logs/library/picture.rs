@@ -22,8 +22,7 @@ impl Group<'_> {
             BTreeSet::from_iter(self.members.values().flatten().filter_map(|it| it.line.term));
         let first = terms.range(..=last).nth_back(TERMS_MAX - 1).copied().unwrap_or(0);
 
-        let mut picture =
-            update!(Picture { title: self.name.clone(), focus, ..Picture::default() });
+        let mut picture = Picture { title: self.name.clone(), focus, ..Picture::default() };
         for (node, records) in self.members.iter().take(NODES_MAX) {
             for line in records.iter().map(|it| &it.line) {
                 let Some(term) = line.term.filter(|it| (first..=last).contains(it)) else {

@@ -166,7 +166,7 @@ fn unfinished_step(manifest: &Manifest) -> Option<Symptom> {
 
 fn hung(node: &NodeId, reason: String) -> Finding {
     let anomaly = LivenessFailure::anomaly(&[UnresponsiveNode]);
-    let evidence = update!(Evidence { anomaly, nodes: vec![node.clone()], ..Evidence::default() });
+    let evidence = Evidence { anomaly, nodes: vec![node.clone()], ..Evidence::default() };
     Finding::of_anomaly(LIVENESS, reason, evidence)
         .with_headline("Hung node: a node that answered before no longer does.")
 }
@@ -215,12 +215,12 @@ fn stuck(
         Some(why) => format!("{what}, but {why}: {unmet}"),
     };
 
-    let evidence = update!(Evidence {
+    let evidence = Evidence {
         anomaly: LivenessFailure::anomaly(failures).filter(|_| is_proven),
         nodes: Vec::from_iter(node.cloned()),
         to_do: advice(manifest, is_proven),
         ..Evidence::default()
-    });
+    };
 
     let scope = node.cloned().map_or(Scope::Cluster, Scope::Node);
     let found = Finding::of_anomaly(LIVENESS, reason, evidence).with_details(json!(recovery));
@@ -315,7 +315,10 @@ mod tests {
             (recovery(stuck, 12, 600, 0), Violation, "no node reports"),
             (recovery(stuck, 11, 600, 0), Unknown, "12.0 s"),
         ] {
-            let manifest = update!(Manifest { recovery: Some(recovery.clone()), ..manifest() });
+            let manifest = Manifest::new(results::RunManifest {
+                recovery: Some(recovery.clone()),
+                ..(*manifest()).clone()
+            });
             let check = liveness(&manifest);
             assert_eq!(check.verdict, verdict, "{recovery:?}");
             assert!(check.reason.contains(why), "{}", check.reason);
@@ -345,7 +348,8 @@ mod tests {
     #[test]
     fn the_minimum_wait_uses_the_actual_election_timeout() {
         let recovery = Some(recovery(&["no node reports being the leader"], 30, 600, 0));
-        let mut manifest = update!(Manifest { recovery, ..manifest() });
+        let mut manifest =
+            Manifest::new(results::RunManifest { recovery, ..(*manifest()).clone() });
         manifest.real_election_timeout_ms_max = Some(2_000);
         let check = liveness(&manifest);
         assert_eq!(check.verdict, CheckVerdict::Unknown);
@@ -358,9 +362,14 @@ mod tests {
     fn an_excused_exit_leaves_liveness_undecided() {
         let recovery = Some(recovery(&["nothing was served"], 30, 600, 0));
         let excused = vec![exit(Some("out of memory"))];
-        let manifest = update!(Manifest { recovery, exits: excused, ..manifest() });
+        let manifest = Manifest::new(results::RunManifest {
+            recovery,
+            exits: excused,
+            ..(*manifest()).clone()
+        });
         assert_eq!(liveness(&manifest).verdict, CheckVerdict::Unknown);
-        let manifest = update!(Manifest { exits: vec![exit(None)], ..manifest });
+        let manifest =
+            Manifest::new(results::RunManifest { exits: vec![exit(None)], ..(*manifest).clone() });
         assert_eq!(liveness(&manifest).verdict, CheckVerdict::Violation);
     }
 
@@ -394,8 +403,10 @@ mod tests {
     #[test]
     fn refusals_blame_the_system_only_if_they_are_many_and_the_workload_is_built_in() {
         use CheckVerdict::{Unknown, Valid, Violation};
-        let mut manifest =
-            update!(Manifest { recovery: Some(recovery(&[], 30, 600, 0)), ..manifest() });
+        let mut manifest = Manifest::new(results::RunManifest {
+            recovery: Some(recovery(&[], 30, 600, 0)),
+            ..(*manifest()).clone()
+        });
         assert_eq!([2, 3, 20].map(|it| after_failures(&manifest, it)), [Valid, Unknown, Violation]);
         manifest.scenario.workload = "tickets.toml".into();
         assert_eq!(after_failures(&manifest, 20), Unknown);
@@ -415,8 +426,10 @@ mod tests {
     fn failing_commands_blame_only_ports_that_stay_closed_for_longer_than_a_start() {
         use CheckVerdict::{Unknown, Valid, Violation};
         let verdict = |start_s: u64, change: fn(&mut Service)| {
-            let mut manifest =
-                update!(Manifest { recovery: Some(recovery(&[], 30, 600, 0)), ..manifest() });
+            let mut manifest = Manifest::new(results::RunManifest {
+                recovery: Some(recovery(&[], 30, 600, 0)),
+                ..(*manifest()).clone()
+            });
             let mut service = Service { repeatable: ["write".into()].into(), ..Service::default() };
             change(&mut service);
             manifest.times.ready = Some(start_s * 1_000_000_000);

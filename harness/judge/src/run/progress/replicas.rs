@@ -149,7 +149,7 @@ fn lagging(manifest: &Manifest, node: &NodeId, waited_ns: u64, reply: &str) -> S
     }
 
     let (anomaly, nodes) = (Some("lagging".to_owned()), vec![node.clone()]);
-    let evidence = update!(Evidence { anomaly, nodes, ..Evidence::default() });
+    let evidence = Evidence { anomaly, nodes, ..Evidence::default() };
     let found = Finding::of_anomaly(REPLICAS, reason, evidence)
         .with_headline("Lagging replica: a node no longer applies writes.");
 

@@ -60,7 +60,7 @@ struct Planner<'a> {
 }
 
 fn calm(subject: &str) -> Episode {
-    update!(Episode { subject: subject.to_owned(), ..Episode::default() })
+    Episode { subject: subject.to_owned(), ..Episode::default() }
 }
 
 impl Ledger {
@@ -175,7 +175,7 @@ impl<'a> Planner<'a> {
             false => 1.5,
         };
         let aftermath = *weighted(ledger.menu.aftermaths.iter(), weight, &mut self.draw)?;
-        Some(update!(Episode { point: Some(point.clone()), rivals, aftermath, ..calm(subject) }))
+        Some(Episode { point: Some(point.clone()), rivals, aftermath, ..calm(subject) })
     }
 }
 

@@ -106,7 +106,7 @@ fn episode(Sequence { request, later }: Sequence<'_>) -> Episode {
         false => (later, OUTAGE.to_owned(), request),
     };
     let (subject, point, rivals) = (subject.to_owned(), Some(point), vec![rival.to_owned()]);
-    update!(Episode { subject, point, rivals, ..Episode::default() })
+    Episode { subject, point, rivals, ..Episode::default() }
 }
 
 impl Sequences {

@@ -39,7 +39,7 @@ fn perform(episode: Episode) -> Played {
 }
 
 fn surveyed() -> Ledger {
-    let calm = |name: &str| update!(Episode { subject: name.into(), ..Episode::default() });
+    let calm = |name: &str| Episode { subject: name.into(), ..Episode::default() };
     let mut ledger = Ledger::default();
     ledger.add(&log([IDLE, "get", "put", "restart"].map(calm).map(perform).into()), true);
     ledger
@@ -88,11 +88,8 @@ fn only_what_happened_is_covered() {
 
 #[test]
 fn a_point_that_is_missed_repeatedly_is_set_aside() {
-    let episode = update!(Episode {
-        subject: "put".into(),
-        point: Some("rare".into()),
-        ..Episode::default()
-    });
+    let episode =
+        Episode { subject: "put".into(), point: Some("rare".into()), ..Episode::default() };
     let misses = log(vec![perform(episode); MISSES_MAX as usize]);
     let points = [false, true].map(|counts_misses| {
         let mut ledger = surveyed();

@@ -138,7 +138,7 @@ impl Candidates {
     /// The `nth` scenario of a tactic, from 0.
     pub fn scenario(&self, tactic: Tactic, seed: u64, nth: usize) -> Settings {
         let choices = &mut Choices::new(seed, nth == 0);
-        let mut scenario = update!(Settings { seed: Some(seed), ..self.base.clone() });
+        let mut scenario = Settings { seed: Some(seed), ..self.base.clone() };
         if tactic == Tactic::Situation {
             let case = self.situations[nth % self.situations.len()];
             scenario.situation = Some(case.id.to_owned());
@@ -296,9 +296,8 @@ impl Candidates {
                 script.client = watchers.next().unwrap_or(0);
                 times = window.polls(op, watch_lead, &compactions);
             }
-            scripts.extend(
-                times.into_iter().map(|at| update!(ScriptedOp { at: span(at), ..script.clone() })),
-            );
+            scripts
+                .extend(times.into_iter().map(|at| ScriptedOp { at: span(at), ..script.clone() }));
         }
 
         scripts.sort_by_key(|it| it.at.0);

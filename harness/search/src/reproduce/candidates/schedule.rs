@@ -126,14 +126,14 @@ impl Candidates {
             STAGE: { "trace": "leader" },
         });
         let (start, end) = (clock.at(election.start), clock.at(election.end));
-        update!(ScriptedFault {
+        ScriptedFault {
             kind: DELAY.to_owned(),
             at: span(start),
             lasts: Some(span((end - start).max(0.001))),
             targets: self.nodes.clone(),
             params: params.as_object().cloned().unwrap_or_default(),
             ..ScriptedFault::default()
-        })
+        }
     }
 
     /// A fault with the system's node names, at time zero.
@@ -141,18 +141,18 @@ impl Candidates {
         let node = |name: &String| self.names.get(name).cloned();
         let mut params = fault.params.clone();
         params.values_mut().for_each(|value| rename(value, &self.names));
-        update!(ScriptedFault {
+        ScriptedFault {
             id: None,
             kind: fault.kind.clone(),
             at: span(0.0),
-            when: fault.trigger.clone().map(|when| update!(EventTrigger { count: None, ..when })),
+            when: fault.trigger.clone().map(|when| EventTrigger { count: None, ..when }),
             patience: None,
             lasts: fault.end.map(|end| span((end - fault.start).max(0.001))),
             targets: fault.targets.iter().filter_map(node).collect(),
             roles: Roles { leader: fault.leader.as_ref().and_then(node), node: None },
             params,
             ..ScriptedFault::default()
-        })
+        }
     }
 }
 
@@ -178,11 +178,11 @@ impl Timed {
         }
 
         script.roles.leader = leader;
-        update!(ScriptedFault {
+        ScriptedFault {
             at: span(start - slack.unwrap_or(0.0)),
             lasts: Some(span((end - start).max(0.001))),
             patience: slack.map(|slack| span(2.0 * slack)),
             ..script
-        })
+        }
     }
 }

@@ -13,8 +13,9 @@ const SEEDS: u64 = 4;
 
 /// Tries the last episodes, which are closest to the finding, and then runs ddmin.
 pub fn remove_episodes(shrinker: &Shrinker<'_>, mut best: Settings) -> Settings {
-    let with = |best: &Settings, list: &[Episode]| {
-        update!(Settings { episode: Some(list.to_vec()), ..best.clone() })
+    let with = |best: &Settings, list: &[Episode]| Settings {
+        episode: Some(list.to_vec()),
+        ..best.clone()
     };
     let all = best.episodes().to_vec();
     if all.len() < 2 {

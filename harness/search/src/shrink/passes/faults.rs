@@ -24,14 +24,14 @@ const MESSAGE_PREFIXES: [u64; 4] = [8, 16, 32, 64];
 
 pub fn remove_all_faults(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing fault events", &best);
-    let candidate = update!(Settings { fault: Vec::new(), ..best.clone() });
+    let candidate = Settings { fault: Vec::new(), ..best.clone() };
     shrinker.improve(best, vec![candidate])
 }
 
 /// Tries kills without power loss, which a reader can repeat with a signal.
 pub fn keep_unsynced_writes(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("simplifying faults", &best);
-    let candidate = update!(Settings { disk: Disk::Real, disk_model: None, ..best.clone() });
+    let candidate = Settings { disk: Disk::Real, disk_model: None, ..best.clone() };
     let candidates = Vec::from_iter((!best.fault.is_empty()).then_some(candidate));
     shrinker.improve(best, candidates)
 }
@@ -39,7 +39,7 @@ pub fn keep_unsynced_writes(shrinker: &Shrinker<'_>, best: Settings) -> Settings
 /// Removes whole groups of faults. Each operator action is a group of its own.
 pub fn remove_fault_kinds(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing kinds of fault", &best);
-    let with = |fault| update!(Settings { fault, ..best.clone() });
+    let with = |fault| Settings { fault, ..best.clone() };
     remove_kinds(
         shrinker,
         &best.fault,
@@ -50,7 +50,7 @@ pub fn remove_fault_kinds(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
 
 pub fn sweep_faults(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing fault events", &best);
-    let with = |fault| update!(Settings { fault, ..best.clone() });
+    let with = |fault| Settings { fault, ..best.clone() };
     sweep_items(shrinker, best.fault.clone(), with)
 }
 
@@ -60,7 +60,7 @@ pub fn remove_faults(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing fault events", &best);
     let mut seed = best.seed;
     let mut first_failing = |lists: &[Vec<ScriptedFault>]| {
-        let with = |fault| update!(Settings { fault, ..best.clone() });
+        let with = |fault| Settings { fault, ..best.clone() };
         first_failing_reseeded(
             shrinker,
             &Vec::from_iter(lists.iter().cloned().map(with)),
@@ -73,7 +73,7 @@ pub fn remove_faults(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
         fault = first_failing(&windows).map_or(fault, |at| windows[at].clone());
     }
     let fault = ddmin(fault, first_failing);
-    update!(Settings { fault, ..reseeded(&best, seed) })
+    Settings { fault, ..reseeded(&best, seed) }
 }
 
 /// All short windows of consecutive faults, shortest first. Among windows of equal length, the
@@ -117,12 +117,11 @@ fn simplifications(fault: &ScriptedFault) -> Vec<ScriptedFault> {
 
     if !["links", nemesis::kinds::twins::ROUNDS].iter().any(|key| fault.params.contains_key(*key)) {
         for target in fault.targets.iter().filter(|_| fault.targets.len() > 1) {
-            variants
-                .push(update!(ScriptedFault { targets: vec![target.clone()], ..fault.clone() }));
+            variants.push(ScriptedFault { targets: vec![target.clone()], ..fault.clone() });
         }
         for target in fault.targets.iter().filter(|_| fault.targets.len() > 2) {
             let targets = fault.targets.iter().filter(|id| *id != target).cloned().collect();
-            variants.push(update!(ScriptedFault { targets, ..fault.clone() }));
+            variants.push(ScriptedFault { targets, ..fault.clone() });
         }
     }
 
@@ -137,19 +136,19 @@ fn simplifications(fault: &ScriptedFault) -> Vec<ScriptedFault> {
 
     if let Some(when) = &fault.when {
         if fault.patience.is_some() {
-            variants.push(update!(ScriptedFault { patience: None, ..fault.clone() }));
+            variants.push(ScriptedFault { patience: None, ..fault.clone() });
         }
         // Keep a site trigger and move the fault to time zero instead. A stall cannot happen
         // without its site, and the faults injected during the stall must stay tied to the same
         // site.
         variants.push(match when.site {
-            Some(_) => update!(ScriptedFault { at: Span::default(), ..fault.clone() }),
-            None => update!(ScriptedFault { when: None, patience: None, ..fault.clone() }),
+            Some(_) => ScriptedFault { at: Span::default(), ..fault.clone() },
+            None => ScriptedFault { when: None, patience: None, ..fault.clone() },
         });
-        let undelayed = update!(EventTrigger { after: None, ..when.clone() });
-        let first_match = update!(EventTrigger { count: None, ..undelayed.clone() });
+        let undelayed = EventTrigger { after: None, ..when.clone() };
+        let first_match = EventTrigger { count: None, ..undelayed.clone() };
         for when in [undelayed, first_match] {
-            variants.push(update!(ScriptedFault { when: Some(when), ..fault.clone() }));
+            variants.push(ScriptedFault { when: Some(when), ..fault.clone() });
         }
     }
 
@@ -174,7 +173,7 @@ pub fn remove_links(shrinker: &Shrinker<'_>, mut best: Settings) -> Settings {
                 fault[at].params.remove(description);
             }
             fault[at].targets = senders(links);
-            update!(Settings { fault, ..best.clone() })
+            Settings { fault, ..best.clone() }
         };
         let kept = ddmin_nonempty(shrinker, links.clone(), with);
         if kept.len() < links.len() {
@@ -220,7 +219,7 @@ pub fn drop_single_messages(shrinker: &Shrinker<'_>, mut best: Settings) -> Sett
             fault[at].when = None;
             fault[at].patience = None;
             fault[at].lasts = None;
-            update!(Settings { fault, ..best.clone() })
+            Settings { fault, ..best.clone() }
         };
         let prefixes = MESSAGE_PREFIXES.map(|end| Vec::from_iter(0..end));
         let candidates = prefixes.each_ref().map(|prefix| with(prefix));

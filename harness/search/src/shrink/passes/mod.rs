@@ -102,7 +102,7 @@ pub fn reduce(shrinker: &Shrinker<'_>, mut best: Settings) -> Settings {
 pub fn reseeded(scenario: &Settings, seed: Option<u64>) -> Settings {
     match seed == scenario.seed {
         true => scenario.clone(),
-        false => update!(Settings { seed, ..scenario.clone().unbranched() }),
+        false => Settings { seed, ..scenario.clone().unbranched() },
     }
 }
 

@@ -31,7 +31,7 @@ pub fn remove_nodes(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
         let count =
             if shrinker.oracle.is_traced() { TRACED_SEEDS_PER_SIZE } else { SEEDS_PER_SIZE };
         let seeds = (0..count).map(|offset| Some(seed.wrapping_add(offset)));
-        seeds.map(|seed| update!(Settings { seed, ..smallest.clone() })).collect()
+        seeds.map(|seed| Settings { seed, ..smallest.clone() }).collect()
     } else {
         (NODES_MIN..best.nodes).take(2).map(|nodes| resized(&best, nodes)).collect()
     };
@@ -67,8 +67,10 @@ pub fn is_restart(fault: &ScriptedFault) -> bool {
 /// The kill that may stand for a fault of a disk, at which many products exit and restart.
 pub fn as_kill(fault: &ScriptedFault) -> Option<ScriptedFault> {
     let is_of_disk = Group::of_fault(&fault.kind) == Some(Group::Disk);
-    is_of_disk.then(|| {
-        update!(ScriptedFault { kind: "kill-one".into(), params: Map::new(), ..fault.clone() })
+    is_of_disk.then(|| ScriptedFault {
+        kind: "kill-one".into(),
+        params: Map::new(),
+        ..fault.clone()
     })
 }
 
@@ -131,7 +133,7 @@ fn resized(scenario: &Settings, nodes: u32) -> Settings {
         }
     }
 
-    update!(Settings { nodes, fault, op, ..scenario.clone() })
+    Settings { nodes, fault, op, ..scenario.clone() }
 }
 
 /// Resets node options to their defaults: all at once, then one by one.

@@ -21,7 +21,7 @@ const WARM_UP: Duration = Duration::from_millis(300);
 /// operation, because the workload would then generate its own.
 pub fn truncated(scenario: &Settings, limit: Duration) -> Option<Settings> {
     let time_limit = Span(limit.max(Duration::from_millis(1)));
-    let mut prefix = update!(Settings { time_limit, ..scenario.clone() });
+    let mut prefix = Settings { time_limit, ..scenario.clone() };
     prefix.fault.retain(|fault| fault.at.0 < limit);
     prefix.op.retain(|op| op.at.0 < limit);
     (prefix.op.is_empty() == scenario.op.is_empty()).then_some(prefix)
@@ -65,8 +65,8 @@ pub fn trim_end(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
         .into_iter()
         .flat_map(|margin| {
             let time_limit = limit(margin);
-            let shorter = update!(Settings { time_limit, ..best.clone() });
-            [update!(Settings { clients, ..shorter.clone() }), shorter]
+            let shorter = Settings { time_limit, ..best.clone() };
+            [Settings { clients, ..shorter.clone() }, shorter]
         })
         .collect();
     shrinker.improve(best, candidates)
@@ -84,8 +84,7 @@ pub fn with_gaps(scenario: &Settings, gap: Duration) -> Settings {
         Some((*old, Span(*new)))
     };
     let new = BTreeMap::from_iter(times.iter().scan(Default::default(), shift));
-    let mut shorter =
-        update!(Settings { time_limit: new[&scenario.time_limit.0], ..scenario.clone() });
+    let mut shorter = Settings { time_limit: new[&scenario.time_limit.0], ..scenario.clone() };
     shorter.op.iter_mut().for_each(|it| it.at = new[&it.at.0]);
     for fault in &mut shorter.fault {
         let (at, end) = (new[&fault.at.0], end_of(fault).map(|it| new[&it.0]));

@@ -17,7 +17,7 @@ pub fn sample_operations(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing operations", &best);
     let every = |nth: &usize| {
         let op = best.op.iter().step_by(*nth).cloned().collect();
-        update!(Settings { op, ..best.clone() })
+        Settings { op, ..best.clone() }
     };
     let strides = [32, 16, 8, 4, 2].iter().filter(|stride| **stride < best.op.len());
     let candidates = strides.map(every).collect();
@@ -40,13 +40,12 @@ pub fn with_micro_operations(
             .enumerate()
             .filter(|(own, _)| steps.get(*own).is_none_or(|it| keeps(at, *own, &it[1])));
         let statements = planned.map(|(_, it)| *it).collect();
-        (!kept.is_empty())
-            .then(|| update!(ScriptedOp { value: kept.into(), statements, ..op.clone() }))
+        (!kept.is_empty()).then(|| ScriptedOp { value: kept.into(), statements, ..op.clone() })
     };
-    update!(Settings {
+    Settings {
         op: scenario.op.iter().enumerate().filter_map(reduced).collect(),
         ..scenario.clone()
-    })
+    }
 }
 
 /// Removes all operations and micro-operations on a key at once.
@@ -84,12 +83,12 @@ pub fn simplify_statements(shrinker: &Shrinker<'_>, best: Settings) -> Settings 
 
 pub fn remove_operation_kinds(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing kinds of operation", &best);
-    remove_kinds(shrinker, &best.op, |it| &it.f, |op| update!(Settings { op, ..best.clone() }))
+    remove_kinds(shrinker, &best.op, |it| &it.f, |op| Settings { op, ..best.clone() })
 }
 
 pub fn sweep_operations(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing operations", &best);
-    let with = |op| update!(Settings { op, ..best.clone() });
+    let with = |op| Settings { op, ..best.clone() };
     sweep_items(shrinker, best.op.clone(), with)
 }
 
@@ -100,7 +99,7 @@ pub fn remove_clients(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     let with = |clients: &[u32]| {
         let mut op = best.op.clone();
         op.retain(|op| clients.contains(&op.client));
-        update!(Settings { op, ..best.clone() })
+        Settings { op, ..best.clone() }
     };
     with(&ddmin_nonempty(shrinker, clients.into_iter().collect(), with))
 }
@@ -108,7 +107,7 @@ pub fn remove_clients(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
 /// Runs ddmin on the scripted operations.
 pub fn remove_operations(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing operations", &best);
-    let with = |op: &[ScriptedOp]| update!(Settings { op: op.to_vec(), ..best.clone() });
+    let with = |op: &[ScriptedOp]| Settings { op: op.to_vec(), ..best.clone() };
     with(&ddmin_nonempty(shrinker, best.op.clone(), with))
 }
 
@@ -120,7 +119,7 @@ pub fn reduce_commands(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     shrinker.report("removing clients", &best);
     let (clients, rate) =
         (best.clients.div_ceil(2), best.rate.map(|it| (it / 2.0).max(it.min(1.0))));
-    let with = |(clients, rate)| update!(Settings { clients, rate, ..best.clone() });
+    let with = |(clients, rate)| Settings { clients, rate, ..best.clone() };
     let candidates = [(1, rate), (clients, best.rate), (best.clients, rate)].map(with);
     let candidates = candidates.into_iter().filter(|it| *it != best).collect();
     shrinker.improve(best, candidates)
@@ -135,8 +134,7 @@ pub fn reduce_load(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
     let is_lighter = |(clients, rate): &(u32, f64)| {
         *clients < best.clients && best.rate.is_none_or(|current| *rate < current)
     };
-    let with =
-        |(clients, rate)| update!(Settings { clients, rate: Some(rate), keys: 1, ..best.clone() });
+    let with = |(clients, rate)| Settings { clients, rate: Some(rate), keys: 1, ..best.clone() };
     let candidates = LOADS.into_iter().filter(is_lighter).map(with).collect();
     shrinker.improve(best, candidates)
 }

@@ -187,7 +187,7 @@ pub fn scenario(folder: &Path, without: &Steps) -> Result<Settings, Error> {
     let manifest = Manifest::read(&run.manifest())?;
     let recorded = &manifest.scenario;
     if without.is_empty() && recorded.mode == Mode::Lockstep {
-        return Ok(update!(Settings { seed: Some(manifest.seed), ..recorded.clone() }));
+        return Ok(Settings { seed: Some(manifest.seed), ..recorded.clone() });
     }
 
     // A generated workload adapts to its replies, so it is scripted only if that is necessary.

@@ -56,7 +56,6 @@ impl Traced {
             FileOp::Sync | FileOp::SyncAll => Record::Sync { node, path },
             FileOp::Rename(to) => Record::Rename { node, path, to: to.to_string_lossy() },
             FileOp::Unlink => Record::Unlink { node, path },
-            _ => return,
         });
     }
 

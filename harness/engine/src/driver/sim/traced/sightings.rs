@@ -43,7 +43,7 @@ impl Sightings {
     /// Records the first hit of a site, in the time slice that began at `since`.
     pub(super) fn site(&mut self, since: Nanos, node: &NodeId, name: &str) {
         let event = CoverageEvent::new(since, node.clone(), name.to_owned(), None);
-        self.noted.push(update!(CoverageEvent { is_site: true, ..event }));
+        self.noted.push(CoverageEvent { is_site: true, ..event });
     }
 
     fn note(&mut self, time: Nanos, node: &NodeId, what: String, halt_after: Option<u32>) {

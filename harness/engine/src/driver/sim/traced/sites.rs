@@ -85,7 +85,7 @@ impl Traced {
                     [&site.function, &site.package, &site.file].map(|it| it.to_string());
                 let function =
                     Function::new(name, package, file, site.line, site.bytes, time.is_some());
-                update!(Function { first_ms: time.unwrap_or(0) / 1_000_000, ..function })
+                Function { first_ms: time.unwrap_or(0) / 1_000_000, ..function }
             };
             let functions = sites.filter(|it| it.0.kind == Kind::Entry).map(function).collect();
             let name = image.path.file_name().unwrap_or_default().to_string_lossy();
