@@ -93,7 +93,9 @@ fn main() {
     let mut verdict = RunVerdict::new("history", Vec::new(), Vec::new());
     verdict.stats.insert("operations".to_owned(), operations.into());
     let began = Instant::now();
-    let page = report::of_history(&HistorySource::path(&path), &verdict).unwrap();
+    let page =
+        report::of_history(&HistorySource::path(&path), &verdict, &(Arc::new(|| false) as _))
+            .unwrap();
     let file = dir.path().join("report.html");
     std::fs::write(&file, &page).unwrap();
     let writing = began.elapsed().as_secs_f64();

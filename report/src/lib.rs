@@ -45,8 +45,6 @@ mod sequence;
 mod shown;
 mod story;
 
-use std::sync::Arc;
-
 use results::history::HistorySource;
 use results::manifest::RunManifest;
 use results::{Error, RunDir, RunVerdict, ShouldStop};
@@ -68,33 +66,12 @@ const STYLE: &str = include_str!("../assets/report.css");
 /// A suggested command: its purpose, and the command line.
 pub type Command = (&'static str, String);
 
-/// Renders the page of a run.
+/// Renders the page of a run. It embeds the pages of `histories` that the run's test commands wrote: up
+/// to three, violations first. Once `should_stop` holds, it stops reading, and marks the page as incomplete.
 ///
 /// # Errors
-/// The manifest cannot be read. The page itself reports any other unreadable file.
-pub fn of_run(run: &RunDir, verdict: &RunVerdict, next: &[Command]) -> Result<String, Error> {
-    of_run_until(run, verdict, next, &(Arc::new(|| false) as _))
-}
-
-/// Like [`of_run`], but stops reading once `should_stop` holds, and marks the page as incomplete.
-///
-/// # Errors
-/// As for [`of_run`].
-pub fn of_run_until(
-    run: &RunDir,
-    verdict: &RunVerdict,
-    next: &[Command],
-    should_stop: &ShouldStop,
-) -> Result<String, Error> {
-    of_run_with_histories(run, verdict, &[], next, should_stop)
-}
-
-/// Like [`of_run_until`], and embeds the pages of histories that the run's test commands wrote: up
-/// to three, violations first.
-///
-/// # Errors
-/// As for [`of_run`] and [`of_history`].
-pub fn of_run_with_histories(
+/// The manifest or one of the histories cannot be read. The page itself reports any other unreadable file.
+pub fn of_run(
     run: &RunDir,
     verdict: &RunVerdict,
     histories: &[(HistorySource, RunVerdict)],
@@ -109,20 +86,11 @@ pub fn of_run_with_histories(
     Ok(page::of_run(run, &manifest, verdict, pages.collect::<Result<_, _>>()?, next, should_stop))
 }
 
-/// Renders the page of a standalone history.
+/// Renders the page of a standalone history. `should_stop` is as for [`of_run`].
 ///
 /// # Errors
 /// The history cannot be read.
-pub fn of_history(source: &HistorySource, verdict: &RunVerdict) -> Result<String, Error> {
-    of_history_until(source, verdict, &(Arc::new(|| false) as _))
-}
-
-/// Like [`of_history`], but stops reading once `should_stop` holds, and marks the page as
-/// incomplete.
-///
-/// # Errors
-/// As for [`of_history`].
-pub fn of_history_until(
+pub fn of_history(
     source: &HistorySource,
     verdict: &RunVerdict,
     should_stop: &ShouldStop,

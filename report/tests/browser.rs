@@ -10,6 +10,10 @@ use results::{Check, CheckVerdict, RunDir, RunVerdict};
 use serde_json::{Value as Json, json};
 use support::Browser;
 
+fn never() -> results::ShouldStop {
+    std::sync::Arc::new(|| false)
+}
+
 /// A recorded run of the reference node with the bug `lease-outlives-leadership`.
 fn recorded() -> RunDir {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/run");
@@ -30,7 +34,8 @@ fn the_finding_can_be_selected_and_the_messages_stepped_through() {
     let Some(mut browser) = Browser::start(1200, 900) else { return };
     let (dir, run) = (tempfile::tempdir().unwrap(), recorded());
     let verdict = RunVerdict::read(&run.verdict()).unwrap();
-    browser.open(&page_of(dir.path(), &report::of_run(&run, &verdict, &[]).unwrap()));
+    browser
+        .open(&page_of(dir.path(), &report::of_run(&run, &verdict, &[], &[], &never()).unwrap()));
     browser.wait_for(DRAWN);
     // The button selects the finding's operation, and shows its details.
     browser.eval("[...document.querySelectorAll('#whole button')].find((b) => b.textContent === 'finding').click()");
@@ -89,7 +94,7 @@ fn a_long_history_looks_the_same_before_and_after_decoding() {
     let history = dir.path().join("history.jsonl");
     std::fs::write(&history, long_history(80_000)).unwrap();
     let verdict = RunVerdict::new("history", Vec::new(), Vec::new());
-    let page = report::of_history(&HistorySource::path(&history), &verdict).unwrap();
+    let page = report::of_history(&HistorySource::path(&history), &verdict, &never()).unwrap();
     // Cut off the packed operations, so that the timeline is drawn from the summary cells alone.
     let (before, _) = page.split_once("id=\"packed\">").unwrap();
     browser.open(&page_of(dir.path(), &format!("{before}</script></body></html>")));
@@ -157,7 +162,7 @@ fn more_clients_than_rows_are_drawn_and_named() {
     let history = dir.path().join("history.jsonl");
     std::fs::write(&history, text).unwrap();
     let verdict = RunVerdict::new("history", Vec::new(), Vec::new());
-    let page = report::of_history(&HistorySource::path(&history), &verdict).unwrap();
+    let page = report::of_history(&HistorySource::path(&history), &verdict, &never()).unwrap();
     assert!(page.contains("1500 of them share rows"), "{}", &page[..page.len().min(20_000)]);
     let Some(mut browser) = Browser::start(1000, 800) else { return };
     browser.open(&page_of(dir.path(), &page));
@@ -173,7 +178,8 @@ fn keyboard_and_mouse_pan_zoom_and_select() {
     let Some(mut browser) = Browser::start(1200, 900) else { return };
     let (dir, run) = (tempfile::tempdir().unwrap(), recorded());
     let verdict = RunVerdict::read(&run.verdict()).unwrap();
-    browser.open(&page_of(dir.path(), &report::of_run(&run, &verdict, &[]).unwrap()));
+    browser
+        .open(&page_of(dir.path(), &report::of_run(&run, &verdict, &[], &[], &never()).unwrap()));
     browser.wait_for(DRAWN);
     browser.eval("document.querySelector('#whole').scrollIntoView()");
     let picture = "document.querySelector('#whole canvas').toDataURL()";
@@ -227,7 +233,8 @@ fn the_page_fits_a_phone_and_follows_the_colour_scheme() {
     let Some(mut browser) = Browser::start(360, 740) else { return };
     let (dir, run) = (tempfile::tempdir().unwrap(), recorded());
     let verdict = RunVerdict::read(&run.verdict()).unwrap();
-    browser.open(&page_of(dir.path(), &report::of_run(&run, &verdict, &[]).unwrap()));
+    browser
+        .open(&page_of(dir.path(), &report::of_run(&run, &verdict, &[], &[], &never()).unwrap()));
     browser.wait_for(DRAWN);
     let width = browser.eval("document.documentElement.scrollWidth");
     assert!(width.as_u64().unwrap() <= 360, "{width} pixels wide");
@@ -267,7 +274,7 @@ fn hostile_text_stays_text() {
     let check = Check::new("linearizable", CheckVerdict::Violation, hostile.join(" "))
         .with_evidence(json!({ "operations": hostile, "lines": lines }));
     let verdict = RunVerdict::new(hostile[0], vec![check], Vec::new());
-    let page = report::of_history(&HistorySource::path(&history), &verdict).unwrap();
+    let page = report::of_history(&HistorySource::path(&history), &verdict, &never()).unwrap();
     assert!(page.len() < 1 << 20, "{} bytes", page.len());
     assert!(!page.contains(['\0', '\u{1b}', '\u{202e}']));
     let Some(mut browser) = Browser::start(1000, 800) else { return };

@@ -8,11 +8,15 @@ use results::history::HistorySource;
 use results::{Check, CheckVerdict, RunDir, RunVerdict};
 use serde_json::{Value as Json, json};
 
+fn never() -> results::ShouldStop {
+    std::sync::Arc::new(|| false)
+}
+
 fn page() -> String {
     let run = RunDir::open(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/run")).unwrap();
     let verdict = RunVerdict::read(&run.verdict()).unwrap();
     let next = [("Do the run again:", "whitewater replay 'a run'".to_owned())];
-    report::of_run(&run, &verdict, &next).unwrap()
+    report::of_run(&run, &verdict, &[], &next, &never()).unwrap()
 }
 
 /// The text between the first `begin` and the next `end`.
@@ -85,7 +89,9 @@ fn a_crash_is_quoted_with_its_stack() {
         json!([{"node": "n1", "time": 2_000_000_000, "status": "exit code 2", "log_tail": log}]);
     let check = Check::new("unexpected-exit", CheckVerdict::Violation, reason).with_evidence(exit);
 
-    let page = report::of_run(&run, &RunVerdict::new("x", vec![check], Vec::new()), &[]).unwrap();
+    let page =
+        report::of_run(&run, &RunVerdict::new("x", vec![check], Vec::new()), &[], &[], &never())
+            .unwrap();
     let top = between(&page, "<header>", "</header>");
     assert!(top.contains("<h1>n1 crashed: panic: &lt;index&gt; is damaged</h1>"), "{top}");
     assert!(top.contains("damaged\n    main.go:7") && !top.contains("started"), "{top}");
@@ -167,7 +173,7 @@ fn a_cycle_has_an_arrow_from_each_transaction_to_the_next() {
     let check =
         Check::new("serializable", CheckVerdict::Violation, "a cycle").with_evidence(proof.into());
     let verdict = RunVerdict::new("history", vec![check], Vec::new());
-    let page = report::of_history(&HistorySource::path(&history), &verdict).unwrap();
+    let page = report::of_history(&HistorySource::path(&history), &verdict, &never()).unwrap();
     let picture = between(&page, "<svg class=\"cycle\"", "</svg>");
     let numbers = |text: &str| -> Vec<f64> {
         text.split(|char: char| !char.is_ascii_digit() && char != '.')
@@ -202,7 +208,7 @@ fn lost_writes_are_listed_with_their_disk_model() {
     let mut verdict = RunVerdict::read(&run.verdict()).unwrap();
     let summary = json!({ "lost": ["1.000s n1 <wal>: bytes 481..510"], "model": "posix" });
     verdict.stats.insert(results::power_loss::KEY.to_owned(), summary);
-    let page = report::of_run(&run, &verdict, &[]).unwrap();
+    let page = report::of_run(&run, &verdict, &[], &[], &never()).unwrap();
     let section = between(&page, "Writes lost to power loss", "</section>");
     assert!(section.contains("n1 &lt;wal&gt;: bytes 481..510"), "{section}");
     assert!(section.contains("Disk model: posix."), "{section}");
@@ -223,7 +229,11 @@ fn evidence_of_any_shape_gets_a_page() {
         let check = Check::new("own", CheckVerdict::Violation, "why").with_evidence(evidence);
         assert_eq!(report::diagram::lines(&check), None);
         let verdict = RunVerdict::new("run", vec![check], Vec::new());
-        assert!(report::of_run(&run, &verdict, &[]).unwrap().contains("The evidence as JSON"));
+        assert!(
+            report::of_run(&run, &verdict, &[], &[], &never())
+                .unwrap()
+                .contains("The evidence as JSON")
+        );
     }
 }
 
@@ -237,5 +247,5 @@ fn the_sequence_of_events_does_not_depend_on_the_wording_of_sentences() {
         check.evidence = evidence.into();
     }
     let story = |page: &str| between(page, "<ol class=\"story\">", "</ol>").to_owned();
-    assert_eq!(story(&report::of_run(&run, &verdict, &[]).unwrap()), story(&page()));
+    assert_eq!(story(&report::of_run(&run, &verdict, &[], &[], &never()).unwrap()), story(&page()));
 }

@@ -7,6 +7,10 @@ use std::path::{Path, PathBuf};
 use results::{RunDir, RunVerdict};
 use walkdir::WalkDir;
 
+fn never() -> results::ShouldStop {
+    std::sync::Arc::new(|| false)
+}
+
 const TOP: &str = "Records of this run are missing";
 
 /// A temporary copy of the recorded run.
@@ -41,7 +45,7 @@ impl Fixture {
 
     /// The page, from the given heading to the next one.
     fn section(&self, heading: &str) -> String {
-        let page = report::of_run(&self.run, &self.verdict, &[]).unwrap();
+        let page = report::of_run(&self.run, &self.verdict, &[], &[], &never()).unwrap();
         let (_, rest) = page.split_once(heading).unwrap_or_else(|| panic!("{heading}: {page}"));
         rest.split("<h2>").next().unwrap().to_owned()
     }
@@ -49,7 +53,8 @@ impl Fixture {
 
 #[test]
 fn a_complete_run_has_no_warning() {
-    let page = report::of_run(&Fixture::new().run, &Fixture::new().verdict, &[]).unwrap();
+    let page =
+        report::of_run(&Fixture::new().run, &Fixture::new().verdict, &[], &[], &never()).unwrap();
     assert!(!page.contains(TOP) && !page.contains("This part is not complete"), "{page}");
 }
 
@@ -106,8 +111,8 @@ fn an_interrupted_page_keeps_the_verdict_and_is_marked_incomplete() {
     for is_stopped in [false, true] {
         let stop: results::ShouldStop = std::sync::Arc::new(move || is_stopped);
         for page in [
-            report::of_run_until(&fixture.run, &fixture.verdict, &[], &stop).unwrap(),
-            report::of_history_until(&history, &fixture.verdict, &stop).unwrap(),
+            report::of_run(&fixture.run, &fixture.verdict, &[], &[], &stop).unwrap(),
+            report::of_history(&history, &fixture.verdict, &stop).unwrap(),
         ] {
             assert_eq!(page.contains("This page is incomplete"), is_stopped);
             assert!(page.contains("<title>violation"));

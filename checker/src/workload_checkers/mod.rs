@@ -223,15 +223,9 @@ pub enum CheckOutcome {
 pub struct Conclusion {
     /// The earliest violation, or else the worst result of any key.
     pub answer: CheckOutcome,
-    /// If `answer` is a violation, the further violations: the first of each kind on each key.
-    pub others: Vec<CheckOutcome>,
-    /// The stable name of each violation, such as `lost-element`: first that of `answer`, then
-    /// those of `others`. `None` if the checker does not classify its violations.
-    pub anomalies: Vec<Option<&'static str>>,
     /// Parts of the history that were not checked, each as a noun phrase.
     pub not_covered: Vec<String>,
-    /// The first violation of each kind on each key, the earliest first. `answer`, `others` and
-    /// `anomalies` are views of this list.
+    /// The first violation of each kind on each key, the earliest first.
     pub violations: Vec<Anomaly>,
     /// Why a violation may have been missed, even beside those listed.
     pub doubt: Option<String>,
@@ -378,13 +372,11 @@ impl WorkloadChecker {
         violations.sort_by_key(Anomaly::onset);
 
         let doubt = coverage.clone().err();
-        let anomalies =
-            violations.iter().map(|it| (!it.name.is_empty()).then_some(it.name)).collect();
-        let mut outcomes = (violations.iter().cloned())
-            .map(|Anomaly { why, operations, .. }| CheckOutcome::Violated { why, operations });
-        let rest = coverage.map_or_else(CheckOutcome::Unknown, CheckOutcome::Holds);
-        let (answer, others) = (outcomes.next().unwrap_or(rest), outcomes.collect());
-        Conclusion { answer, others, anomalies, not_covered, violations, doubt, has_diverged }
+        let answer = match violations.first().cloned() {
+            Some(Anomaly { why, operations, .. }) => CheckOutcome::Violated { why, operations },
+            None => coverage.map_or_else(CheckOutcome::Unknown, CheckOutcome::Holds),
+        };
+        Conclusion { answer, not_covered, violations, doubt, has_diverged }
     }
 
     /// Collects the violations of all keys.

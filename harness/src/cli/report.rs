@@ -131,7 +131,7 @@ fn write(
             let why = "--report reads the history twice, which a pipe does not allow: name a file";
             return Err(why.to_owned());
         }
-        Subject::History(source) => report::of_history_until(source, verdict, should_stop)
+        Subject::History(source) => report::of_history(source, verdict, should_stop)
             .map_err(|error| format!("cannot generate the report: {error}"))?,
     };
     if pack::is_archive(path) {

@@ -47,9 +47,8 @@ fn a_violation_hides_no_other_kind() {
                 checker.push(event).unwrap();
             }
         }
-        let Conclusion { answer, others, .. } = checker.conclude(&|_| true);
-        let start = |it| why(it).0.split(' ').skip(2).take(2).collect::<Vec<_>>().join(" ");
-        Vec::from_iter([answer].into_iter().chain(others).map(start)).join(", ")
+        let start = |it: Anomaly| it.why.split(' ').skip(2).take(2).collect::<Vec<_>>().join(" ");
+        Vec::from_iter(checker.conclude(&|_| true).violations.into_iter().map(start)).join(", ")
     };
     let add = |key, element| (key, "add", Value::Int(element), Value::Int(element));
     let read = |key, value| (key, "read", Value::Null, value);

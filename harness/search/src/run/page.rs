@@ -67,13 +67,7 @@ pub fn render(
     let histories =
         manifest.and_then(|it| judge::command_histories(run, &it, judge::Options::default()).ok());
     let verdict = of_soak.as_ref().unwrap_or(verdict);
-    let page = report::of_run_with_histories(
-        run,
-        verdict,
-        &histories.unwrap_or_default(),
-        next,
-        should_stop,
-    );
+    let page = report::of_run(run, verdict, &histories.unwrap_or_default(), next, should_stop);
     let page = page.map_err(|error| format!("cannot generate the report: {error}"))?;
     Ok(Secrets::of_run(run).mask().html(page))
 }
