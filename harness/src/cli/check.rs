@@ -14,7 +14,7 @@ use judge::triage::known::Known;
 use judge::{CheckerChoice, HistoryRules, Init, JudgeError};
 use results::history::Content;
 use results::{BudgetLimits, HarnessFailure, Overall, RunVerdict, exit_code};
-use search::interrupts::Signals;
+use search::executor::interrupts::Signals;
 use serde_json::Value as Json;
 
 use super::{Format, help, known, output, report, usage_error, verdict_table, verdict_text};

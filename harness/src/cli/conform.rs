@@ -9,7 +9,7 @@ use clap::{Args, ValueEnum};
 use engine::driver::storage;
 use results::scenario::Mode;
 use results::{DEFAULT_OUT, PartialSettings, exit_code};
-use search::interrupts::Interrupts;
+use search::executor::interrupts::Interrupts;
 use serde_json::Value as Json;
 
 use super::output::{self, BOLD, DIM, GREEN, RED, YELLOW};

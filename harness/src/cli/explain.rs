@@ -13,10 +13,10 @@ use cluster::host::scratch::Scratch;
 use judge::signature::Signature;
 use results::timeline::Step;
 use results::{Span, exit_code};
+use search::executor::frontend::usage;
+use search::executor::launcher::{Launcher, recurrences};
 use search::executor::processors;
 use search::explain::{Explanation, Probe, Rise, explain, is_significant, trend};
-use search::frontend::usage;
-use search::launcher::{Launcher, recurrences};
 use search::replay::Replay;
 use serde_json::{Value as Json, json};
 

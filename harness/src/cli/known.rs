@@ -9,14 +9,14 @@ use judge::logs::Excuses;
 use judge::triage::known::Known;
 use judge::triage::trial::Wanted;
 use results::{Overall, RunDir, RunVerdict};
-use search::findings::{self, Observed};
-use search::known_file;
+use search::known;
+use search::known::findings::{self, Observed};
 
 use super::output;
 
 /// The entries that have not expired.
 pub fn read(path: Option<&Path>) -> Result<Known, String> {
-    let (mut known, today) = (known_file::read(path)?, known_file::today());
+    let (mut known, today) = (known::file::read(path)?, known::file::today());
     for expired in known.failure.extract_if(.., |it| it.is_expired(today)) {
         output::print_note(&format!("the known failure {:?} has expired", expired.reason));
     }

@@ -8,7 +8,7 @@ use cluster::host::machine;
 use cluster::host::shell::quoted;
 use cluster::system::maelstrom::{NodeCommand, words};
 use results::{DEFAULT_OUT, Span};
-use search::frontend::usage;
+use search::executor::frontend::usage;
 
 use super::{help, output, run};
 

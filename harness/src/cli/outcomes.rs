@@ -13,8 +13,8 @@ use judge::triage::statistics::Counts;
 use judge::{Disruption, unchecked_in, unchecked_text};
 use results::coverage::Coverage;
 use results::{CheckVerdict, HarnessFailure, Overall, RunDir, RunVerdict, exit_code};
-use search::interrupts::Interrupts;
-use search::launcher::Failure;
+use search::executor::interrupts::Interrupts;
+use search::executor::launcher::Failure;
 use search::run::{Finished, Prepared, Repeated, RunResult, storage_problem};
 
 use super::json_array::{ClosedAtEnd, JsonArray};

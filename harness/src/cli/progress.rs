@@ -6,7 +6,7 @@ use std::time::Duration;
 use engine::coordinator::Snapshot;
 use engine::driver::Watcher;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use search::launcher::Unwatched;
+use search::executor::launcher::Unwatched;
 
 use super::output;
 use super::text::{self, Page, shortened};

@@ -14,7 +14,7 @@ use judge::inputs::{Discovery, Subject};
 use judge::{CheckerChoice, HistoryRules, Init};
 use results::history::HistorySource;
 use results::{DEFAULT_OUT, PartialSettings, Span, exit_code};
-use search::frontend::usage;
+use search::executor::frontend::usage;
 use search::reproduce::{Anomaly, Limits, Outcome, Reproduction};
 use search::run::UsageError;
 use serde_json::{Value as Json, json};

@@ -8,10 +8,10 @@ use cluster::host::cpu_meter::CpuMeter;
 use cluster::host::machine;
 use results::scenario::Seeds;
 use results::{DEFAULT_OUT, PartialSettings, exit_code};
-use search::campaign::Campaign;
+use search::executor::campaign::Campaign;
+use search::executor::frontend::{Frontend as _, usage};
+use search::executor::interrupts::Interrupts;
 use search::executor::processors;
-use search::frontend::{Frontend as _, usage};
-use search::interrupts::Interrupts;
 use search::run::Prepared;
 
 use super::outcomes::{Outcomes, Style};

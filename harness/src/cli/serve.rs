@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use results::exit_code;
-use search::interrupts::Signals;
+use search::executor::interrupts::Signals;
 use tokio::net::TcpListener;
 
 use super::{output, usage_error};

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use results::exit_code;
 use results::scenario::Settings;
-use search::frontend::Frontend;
-use search::interrupts::Signals;
+use search::executor::frontend::Frontend;
+use search::executor::interrupts::Signals;
 use search::run::{Prepared, SetupError};
 use tokio::runtime::Runtime;
 
@@ -41,7 +41,7 @@ impl Frontend for Terminal {
         output::print_step(&format!("preparing system {}", scenario.system));
         let mut progress = Progress::new();
         let prepared = Prepared::new_watched(scenario, &mut |line| progress.show(line))?;
-        search::launcher::require_privileges(&prepared)?;
+        search::executor::launcher::require_privileges(&prepared)?;
         prepared.pack_note().iter().for_each(|it| output::print_note(it));
         Ok(prepared)
     }

@@ -7,8 +7,8 @@ use std::time::Duration;
 use clap::Args;
 use results::scenario::NODES_MAX;
 use results::{CheckVerdict, DEFAULT_OUT, Overall, RunVerdict, Span, exit_code};
-use search::frontend::usage;
-use search::interrupts::Interrupts;
+use search::executor::frontend::usage;
+use search::executor::interrupts::Interrupts;
 use search::tradeoff::{Comparison, Partition, Row, SYSTEMS, Side};
 
 use super::terminal::Terminal;

@@ -18,12 +18,12 @@ use judge::triage::statistics::Rate;
 use judge::triage::trial::Wanted;
 use results::scenario::Branch;
 use results::{RunVerdict, Settings, Span, exit_code};
+use search::executor::frontend::{Frontend as _, usage};
+use search::executor::launcher::{Launcher, recurrences, violations};
 use search::explain::found_at;
-use search::frontend::{Frontend as _, usage};
-use search::launcher::{Launcher, recurrences, violations};
+use search::regressions::variants::{Kind, VariationResults, Variations};
 use search::replay::Replay;
 use search::run::{RunResult, UsageError};
-use search::variants::{Kind, VariationResults, Variations};
 use serde_json::json;
 
 use super::output::{BOLD, GREEN, RED, YELLOW};
@@ -136,7 +136,7 @@ pub fn rate(
     }
 
     let wanted =
-        Wanted { companions: known, ..search::findings::wanted(&checks, &replay.prepared) };
+        Wanted { companions: known, ..search::known::findings::wanted(&checks, &replay.prepared) };
     let results = VariationResults::new(wanted, Known::default());
     let mut shown = Instant::now();
     let results = variations.measure(0..count, jobs, results, &launcher, |results| {

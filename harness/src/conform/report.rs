@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use results::exit_code;
-use search::junit;
+use search::files::junit;
 use serde::Serialize;
 
 use super::raft::costs::Cost;

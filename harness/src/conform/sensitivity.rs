@@ -11,8 +11,8 @@ use results::fault_log::FaultEvidence;
 use results::fault_log::{FaultEvent, read_fault_log};
 use results::verdict::Overall;
 use results::{Check, CheckVerdict, PartialSettings, RunDir, RunVerdict, Settings, Span};
-use search::frontend::usage;
-use search::launcher::Unwatched;
+use search::executor::frontend::usage;
+use search::executor::launcher::Unwatched;
 use search::run::{Hooks, Prepared, RunResult, SetupError};
 use serde_json::json;
 

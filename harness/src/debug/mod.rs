@@ -18,7 +18,7 @@ use engine::coordinator::Snapshot;
 use engine::driver::sim::freeze::{Debugger, Frozen};
 use engine::driver::{Watcher, storage};
 use results::RunDir;
-use search::frontend::usage;
+use search::executor::frontend::usage;
 use search::replay::{Difference, Replay, first_difference};
 use search::run::RunResult;
 use tokio::runtime::Runtime;

@@ -18,7 +18,7 @@ use cluster::net::netns;
 use cluster::system::Sites;
 use engine::driver::sim::processor::CpuPin;
 use engine::driver::storage;
-use search::frontend::usage;
+use search::executor::frontend::usage;
 use tracer::inspect::Request;
 use tracer::symbols::Site;
 use tracer::{

@@ -9,8 +9,8 @@ use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 
 use super::image::{self, Image};
-use super::placeholder::literal;
-use super::roles::Role;
+use super::paths::placeholder::literal;
+use super::tables::roles::Role;
 use super::{Places, System, SystemError, Unpacked, User, compose, fill};
 use crate::net::{CLIENTS_HOST, Port, Protocol, netns};
 

@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use results::scenario::Mode;
 
-use super::requires::search_path;
+use super::install::requires::search_path;
 use super::{System, built_in_names, is_program, split_version};
 use crate::host::shell::quoted;
 
@@ -98,7 +98,7 @@ pub fn runs_installed_program(program: &str, args: &[String]) -> bool {
     };
     let script = args.iter().find(|it| !["-jar", "-u"].contains(&it.as_str()));
     let file = program.contains('/').then_some(Path::new(program));
-    match super::binary::is_interpreter(program, file) {
+    match super::install::binary::is_interpreter(program, file) {
         true => !script.is_some_and(|it| is_own(it)),
         false => is_program(Path::new(program)) && !is_own(program),
     }

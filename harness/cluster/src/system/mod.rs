@@ -4,49 +4,22 @@
 //! messages, and the fault model that the system claims to tolerate. Unknown keys are rejected with
 //! file and line. The built-in systems, including `raft`, are such files too.
 
-mod action;
 mod addresses;
 mod advice;
 pub mod api;
 mod backend;
-mod binary;
-mod build;
 mod built_in;
 mod byzantine;
-pub mod cache;
-mod class_path;
-mod client;
-mod command_lines;
 mod compose;
 mod container;
-mod describe;
 mod error;
-mod http;
 pub mod image;
+mod install;
 pub mod kit;
-mod known_bug;
 pub mod maelstrom;
-mod membership;
-pub mod model;
-pub mod observer;
-pub mod options;
-pub mod originals;
-mod placeholder;
-mod portable;
-mod promises;
-mod relocation;
-mod requires;
-mod roles;
-mod sites;
+mod paths;
 pub mod sql;
-mod stamp;
-mod templates;
-pub mod test_commands;
-mod timing;
-mod unpacked;
-mod upgrade;
-mod user;
-mod versions;
+mod tables;
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
@@ -66,34 +39,39 @@ use workloads::Keys;
 
 use crate::manifest::Manifest;
 use crate::net::Ports;
-pub use action::{Action, Step, StepKind};
 pub use addresses::readdress;
 pub use backend::Backend;
-pub use build::{assume_built, build, build_client, build_decoder, force_rebuilds};
 use built_in::{BUILT_IN, File};
 pub use byzantine::Byzantine;
 pub use cache::sdk_library;
-pub use client::Client;
-pub use command_lines::{ClientCommand, CommandLine, CommandLines, Sign};
 pub use compose::yaml::parse as parse_yaml;
 pub use compose::{env_file, translated};
 pub use container::{Container, Volume, is_compose, keys_of, recall_images};
 pub use error::SystemError;
-pub use http::{Exchange, Http, Request};
-pub use known_bug::{KnownBug, Steps, vague_quotation};
-pub use membership::{Membership, Restart, RestartData};
+pub use install::build::{assume_built, build, build_client, build_decoder, force_rebuilds};
+pub use install::cache;
+pub use install::upgrade::Upgrade;
 pub use options::Options;
-pub use placeholder::{Places, fill};
-pub use portable::Portable;
-pub use promises::{Promises, Reads};
-pub use relocation::{Relocation, rebased};
-pub use roles::{Commands, MAIN_PROCESS, NodeSpec, Process, RestartPolicy, Role, Roles, Tests};
-pub use sites::Sites;
-pub use templates::{FileTemplate, Join, file_path};
-pub use timing::{ElectionTimeouts, spread_rate};
-pub use unpacked::Unpacked;
-pub use upgrade::Upgrade;
-pub use user::User;
+pub use paths::originals;
+pub use paths::placeholder::{Places, fill};
+pub use paths::portable::Portable;
+pub use paths::relocation::{Relocation, rebased};
+pub use paths::unpacked::Unpacked;
+pub use tables::action::{Action, Step, StepKind};
+pub use tables::client::Client;
+pub use tables::command_lines::{ClientCommand, CommandLine, CommandLines, Sign};
+pub use tables::http::{Exchange, Http, Request};
+pub use tables::known_bug::{KnownBug, Steps, vague_quotation};
+pub use tables::membership::{Membership, Restart, RestartData};
+pub use tables::promises::{Promises, Reads};
+pub use tables::roles::{
+    Commands, MAIN_PROCESS, NodeSpec, Process, RestartPolicy, Role, Roles, Tests,
+};
+pub use tables::sites::Sites;
+pub use tables::templates::{FileTemplate, Join, file_path};
+pub use tables::timing::{ElectionTimeouts, spread_rate};
+pub use tables::user::User;
+pub use tables::{model, observer, options, test_commands};
 
 /// The system file of a plain Maelstrom node, without its name and command.
 const MAELSTROM_NODE: &str = "name = ''\nmodes = ['stdio']\nmaelstrom = true\n\

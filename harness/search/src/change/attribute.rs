@@ -23,9 +23,9 @@ use super::differential_shrink::{Reduction, reduce};
 use super::history::Difference;
 use super::pairs::{Builds, Compared, find};
 use super::series::{Measured, Series};
-use crate::frontend::Silent;
+use crate::executor::frontend::Silent;
+use crate::executor::launcher::Launcher;
 use crate::issue;
-use crate::launcher::Launcher;
 use crate::shrink::job::{Job, RecordedRun, Stopwatch, Target};
 use crate::shrink::outcome::{Confirmation, Shrunk, size};
 

@@ -19,8 +19,8 @@ use cluster::system::{built_in_names, is_compose, split_version};
 use results::{Settings, Span};
 use tracer::origin::Runtime;
 
-use crate::frontend::{Frontend, usage};
-use crate::launcher::Launcher;
+use crate::executor::frontend::{Frontend, usage};
+use crate::executor::launcher::Launcher;
 use crate::run::inputs::{digest, trees::is_library};
 use crate::run::{FileStamps, Finished, Prepared, RunResult, UsageError, make_absolute};
 

@@ -12,7 +12,7 @@ use results::{RunDir, RunVerdict};
 
 use super::base::Base;
 use super::pairs::{Builds, Compared, find};
-use crate::launcher::{Filter, Launcher};
+use crate::executor::launcher::{Filter, Launcher};
 use crate::run::{Finished, RunResult};
 use crate::shrink::job::Job;
 use crate::shrink::outcome::size;

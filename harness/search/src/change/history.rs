@@ -15,7 +15,7 @@ use results::RunDir;
 use results::history::HistoryReader;
 use results::timeline::Op;
 
-use crate::findings::key_of;
+use crate::known::findings::key_of;
 
 const SHOWN_CHARS: usize = 200;
 /// The characters of a long operation that are shown before the difference.

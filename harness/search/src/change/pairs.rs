@@ -20,8 +20,8 @@ use results::{Check, CheckVerdict, RunDir, RunVerdict, Settings};
 use super::base::Base;
 use super::divergence;
 use super::history::{Difference, History};
-use crate::findings::{Circumstances, circumstances};
-use crate::launcher::Launcher;
+use crate::executor::launcher::Launcher;
+use crate::known::findings::{Circumstances, circumstances};
 use crate::run::{Finished, RunResult};
 
 const PROBLEM_CHARS: usize = 500;

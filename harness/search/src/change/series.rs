@@ -12,8 +12,8 @@ use results::Settings;
 use workloads::random::Stream;
 
 use super::pairs::{Builds, Compared};
-use crate::repetition::Repetition;
-use crate::roles::Casting;
+use crate::regressions::repetition::Repetition;
+use crate::regressions::roles::Casting;
 use crate::shrink::stretched;
 
 /// Trials count as cheap until they have taken this long.

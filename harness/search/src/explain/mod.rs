@@ -20,10 +20,10 @@ use results::timeline::{self, Step};
 use results::{RunVerdict, Settings, Span};
 use workloads::random::Stream;
 
-use super::early_stop::Question;
 use super::executor;
-use super::frontend::{Frontend, usage};
-use super::launcher::{Launcher, shows_failure};
+use super::executor::early_stop::Question;
+use super::executor::frontend::{Frontend, usage};
+use super::executor::launcher::{Launcher, shows_failure};
 use super::replay::Replay;
 use super::shrink::job::NotReproduced;
 use crate::run::RunResult;

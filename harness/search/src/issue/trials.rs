@@ -11,8 +11,8 @@ use judge::triage::statistics::Rate;
 use results::Settings;
 use results::scenario::Mode;
 
-use crate::launcher::Launcher;
-use crate::repetition::Repetition;
+use crate::executor::launcher::Launcher;
+use crate::regressions::repetition::Repetition;
 
 /// The seeds that are tried before real time, which is enough for a bug report.
 pub const FEW_SEEDS: u32 = 8;

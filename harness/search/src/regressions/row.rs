@@ -10,8 +10,8 @@ use results::exit_code;
 use results::scenario::Mark;
 use serde::Serialize;
 
-use crate::undecided::Problem;
-use crate::variants::FailedRun;
+use crate::regressions::undecided::Problem;
+use crate::regressions::variants::FailedRun;
 
 /// The result of a regression test.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

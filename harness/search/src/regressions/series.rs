@@ -15,13 +15,13 @@ use results::{RunDir, Settings, exit_code};
 
 use super::RegressionTest;
 use super::row::Row;
-use crate::early_stop::Question;
-use crate::findings;
-use crate::frontend::Frontend;
-use crate::launcher::Launcher;
+use crate::executor::early_stop::Question;
+use crate::executor::frontend::Frontend;
+use crate::executor::launcher::Launcher;
+use crate::known::findings;
+use crate::regressions::undecided::Problem;
+use crate::regressions::variants::{Judged, Kind, VariationResults, Variations};
 use crate::run::RunResult;
-use crate::undecided::Problem;
-use crate::variants::{Judged, Kind, VariationResults, Variations};
 
 /// The default maximum number of runs of a marked real-time scenario, whose failure is
 /// intermittent.

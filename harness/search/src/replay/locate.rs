@@ -17,7 +17,7 @@ use results::scenario::Overrides;
 use results::{RunDir, Settings};
 
 use super::{embedded, packed, with_recorded_version};
-use crate::frontend::{Frontend, usage};
+use crate::executor::frontend::{Frontend, usage};
 use crate::run::inputs::{self, Bundle, Input};
 use crate::run::{Prepared, Provenance, UsageError, make_absolute};
 

@@ -22,8 +22,8 @@ use serde_json::Value as Json;
 use tokio::runtime::Handle;
 
 use super::executor;
-use super::frontend::{Frontend, Silent, usage};
-use super::launcher::Launcher;
+use super::executor::frontend::{Frontend, Silent, usage};
+use super::executor::launcher::Launcher;
 use super::shrink::explicit;
 use crate::run::{Finished, Prepared, UsageError};
 pub use causes::causes;

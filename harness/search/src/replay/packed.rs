@@ -12,7 +12,7 @@ use cluster::system::{System, Unpacked, built_in_text, cache, originals, split_v
 use results::scenario::Overrides;
 use results::{RunDir, Settings};
 
-use crate::frontend::{Frontend, usage};
+use crate::executor::frontend::{Frontend, usage};
 use crate::pack;
 use crate::run::{UsageError, inputs};
 

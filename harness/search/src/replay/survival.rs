@@ -8,7 +8,7 @@ use results::{RunDir, RunVerdict};
 use serde::Serialize;
 
 use crate::change::history::{Difference, History};
-use crate::launcher::recurrences;
+use crate::executor::launcher::recurrences;
 
 #[derive(Serialize)]
 pub struct Survival {

@@ -51,9 +51,9 @@ use self::operations::{Translator, keys};
 use self::recording::{Recording, Seconds};
 pub use self::strategy::{Limits, Outcome};
 use self::subject::Subject;
-use super::frontend::{Frontend, usage};
-use super::interrupts::Interrupts;
-use super::launcher::require_privileges;
+use super::executor::frontend::{Frontend, usage};
+use super::executor::interrupts::Interrupts;
+use super::executor::launcher::require_privileges;
 use crate::run::{self, Prepared, UsageError};
 use crate::situations::cases;
 

@@ -16,10 +16,10 @@ use tokio::runtime::Handle;
 
 use super::candidates::Tactic;
 use super::{Anomaly, Reproduction, subject};
+use crate::executor::frontend::{Frontend, usage};
+use crate::executor::interrupts::Interrupts;
+use crate::executor::launcher::{Launcher, Unwatched};
 use crate::executor::{Strategy, execute, processors};
-use crate::frontend::{Frontend, usage};
-use crate::interrupts::Interrupts;
-use crate::launcher::{Launcher, Unwatched};
 use crate::run::{Finished, Prepared, RunResult, UsageError};
 use crate::situations::cases::{self, Case};
 

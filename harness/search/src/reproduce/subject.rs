@@ -13,7 +13,7 @@ use results::{CheckVerdict, Overall, RunVerdict};
 use super::anomaly::{Anomaly, LOST_WRITE, STALE_READ};
 use super::recording::Recording;
 use super::{faults, loss};
-use crate::frontend::usage;
+use crate::executor::frontend::usage;
 use crate::run::UsageError;
 
 /// A checked history.

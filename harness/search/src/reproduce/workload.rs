@@ -10,8 +10,8 @@ use tokio::runtime::Handle;
 
 use super::anomaly::{Anomaly, STALE_READ};
 use super::recording::Recording;
-use crate::interrupts::Interrupts;
-use crate::launcher::Unwatched;
+use crate::executor::interrupts::Interrupts;
+use crate::executor::launcher::Unwatched;
 use crate::run::{Prepared, RunResult};
 
 /// The length of the run that shows whether a client has a workload.

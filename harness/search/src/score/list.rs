@@ -13,7 +13,7 @@ use results::scenario::{Mode, parse_toml};
 use results::{PartialSettings, RunVerdict, Settings};
 use serde::{Deserialize, Serialize};
 
-use crate::frontend::Frontend;
+use crate::executor::frontend::Frontend;
 use crate::run::resolve_for_search;
 use crate::soak::lifecycle::own_checks;
 use crate::soak::plan::Cell;

@@ -22,10 +22,10 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use workloads::random::Stream;
 
-use super::frontend::{Frontend, usage};
+use super::executor::frontend::{Frontend, usage};
+use super::executor::interrupts::Interrupts;
+use super::executor::launcher::Launcher;
 use super::guide::{self, Search};
-use super::interrupts::Interrupts;
-use super::launcher::Launcher;
 use super::soak::plan::Shard;
 
 use crate::run::Prepared;

@@ -9,10 +9,10 @@ use results::{Overall, Settings, exit_code};
 use serde::{Deserialize, Serialize};
 
 use super::list::Bug;
+use crate::executor::launcher::Launcher;
 use crate::executor::{self, Strategy};
 use crate::guide::signals::Reached;
 use crate::guide::{self, Corpus, Guide, Origin, Proposal, Search};
-use crate::launcher::Launcher;
 use crate::run::{Finished, RunResult};
 use crate::situations;
 

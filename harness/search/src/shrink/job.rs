@@ -12,8 +12,8 @@ use results::{PartialSettings, RunDir, RunVerdict, Settings};
 
 use super::shrinker::Progress;
 use crate::executor;
-use crate::frontend::Frontend;
-use crate::launcher::{Launcher, recurrences};
+use crate::executor::frontend::Frontend;
+use crate::executor::launcher::{Launcher, recurrences};
 use crate::run::Prepared;
 
 /// The default time budget for nodes that implement the lockstep protocol.

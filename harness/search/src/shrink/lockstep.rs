@@ -24,10 +24,10 @@ use super::passes::reduce;
 use super::seed_search::{self, SmallRunSearch, first_failing_seed};
 use super::shrinker::{Oracle, Progress, Shrinker};
 use super::{cuts, explicit, robust, spacing};
-use crate::early_stop::Question;
+use crate::executor::early_stop::Question;
+use crate::executor::launcher::Launcher;
 use crate::issue::trials::Trials;
-use crate::launcher::Launcher;
-use crate::roles::Casting;
+use crate::regressions::roles::Casting;
 
 /// The number of seeds to try for each subset of faults under the tracer, where any change alters
 /// the thread schedule.

@@ -18,10 +18,10 @@ use results::timeline::{self, Detail, Op};
 use results::{RunDir, RunVerdict, Settings};
 
 use super::job::Job;
-use crate::findings::steps_before;
+use crate::executor::launcher::{Launcher, shows_failure};
 use crate::issue::trials::Trials;
 use crate::issue::{self, Issue};
-use crate::launcher::{Launcher, shows_failure};
+use crate::known::findings::steps_before;
 use crate::run::RunResult;
 
 /// An outline also shows the scripted operations, if there are at most this many.

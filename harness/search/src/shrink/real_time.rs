@@ -19,10 +19,10 @@ use super::job::{Job, NotReproduced, RecordedRun};
 use super::outcome::{Confirmation, Shrunk, checkpoint, confirm_once};
 use super::passes::reduce;
 use super::shrinker::{Accepted, FAILURES_MIN, Oracle, Shrinker};
-use crate::capacity::{Gauge, Machine, Need};
+use crate::executor::capacity::{Gauge, Machine, Need};
+use crate::executor::launcher::Launcher;
 use crate::issue::trials::Trials;
-use crate::launcher::Launcher;
-use crate::{executor, frontend::usage};
+use crate::{executor, executor::frontend::usage};
 
 /// Runs that measure the failure rate of the result.
 const CONFIRMATIONS: usize = 10;

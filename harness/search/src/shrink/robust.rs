@@ -10,10 +10,10 @@ use results::Settings;
 
 use super::job::Job;
 use super::passes::reseeded;
-use crate::early_stop::Question;
-use crate::launcher::Launcher;
-use crate::repetition::Repetition;
-use crate::roles::Casting;
+use crate::executor::early_stop::Question;
+use crate::executor::launcher::Launcher;
+use crate::regressions::repetition::Repetition;
+use crate::regressions::roles::Casting;
 
 /// A scenario that fails with all of this many seeds needs no rival.
 const FIRST_SEEDS: u64 = 4;

@@ -24,7 +24,7 @@ use super::passes::nodes::{NODES_MIN, STEADY_TIMEOUTS, has_fixed_size, lowered_t
 use super::passes::reseeded;
 use super::shrinker::Shrinker;
 use crate::executor;
-use crate::launcher::{Launcher, recurrences};
+use crate::executor::launcher::{Launcher, recurrences};
 use crate::run::RunResult;
 
 /// The minimum length of a run, in maximum election timeouts. The cluster has no leader during the

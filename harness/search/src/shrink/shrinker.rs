@@ -8,9 +8,9 @@ use judge::signature::Signature;
 use judge::triage::statistics::Rate;
 use results::Settings;
 
-use crate::early_stop::Question;
 use crate::executor;
-use crate::launcher::Launcher;
+use crate::executor::early_stop::Question;
+use crate::executor::launcher::Launcher;
 
 /// Failures that the statistical oracle requires: a single one may be a fluke.
 pub const FAILURES_MIN: u32 = 2;

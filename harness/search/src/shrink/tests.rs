@@ -15,7 +15,7 @@ use workloads::random::Stream;
 use super::passes::reduce;
 use super::shrinker::{Oracle, Runner, Shrinker};
 use super::{real_time, seed_search};
-use crate::early_stop::Question;
+use crate::executor::early_stop::Question;
 
 /// A deterministic runner that counts its runs.
 struct Fake<F> {

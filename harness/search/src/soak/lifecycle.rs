@@ -30,8 +30,8 @@ use super::store::{Interrupted, Progress, Store};
 use super::tally::Tally;
 use crate::change::base::Base;
 use crate::change::functions::Functions;
-use crate::frontend::Frontend;
-use crate::interrupts::Interrupts;
+use crate::executor::frontend::Frontend;
+use crate::executor::interrupts::Interrupts;
 use crate::run::Prepared;
 
 /// A soak that is ready to start. The fields from `out` on are the flags of the same names.
@@ -77,7 +77,7 @@ pub fn systems(cells: &[Cell], frontend: &dyn Frontend) -> Result<Vec<Prepared>,
                         == (&cell.scenario.system, cell.scenario.mode)
                 });
                 if !is_probed {
-                    crate::launcher::require_privileges(&next)?;
+                    crate::executor::launcher::require_privileges(&next)?;
                 }
                 Ok(next)
             }),

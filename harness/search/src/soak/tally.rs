@@ -44,8 +44,8 @@ use super::tally::ineffective::Ineffective;
 use super::tally::suspect_runs::SuspectRuns;
 use super::tally::suspicions::Suspicions;
 use super::tally::unexamined::Unexamined;
+use crate::files::stored::serde_as_array;
 use crate::guide::Origin;
-use crate::stored::serde_as_array;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct FailureRate {

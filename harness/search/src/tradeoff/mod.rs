@@ -16,10 +16,10 @@ use serde::Serialize;
 use serde_json::{Map, json};
 use tokio::runtime::Handle;
 
-use super::campaign::Campaign;
-use super::frontend::Frontend;
-use super::interrupts::Interrupts;
-use super::launcher::Failure;
+use super::executor::campaign::Campaign;
+use super::executor::frontend::Frontend;
+use super::executor::interrupts::Interrupts;
+use super::executor::launcher::Failure;
 use crate::run::{self, RunResult};
 pub use measure::{Measured, Side};
 

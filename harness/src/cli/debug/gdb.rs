@@ -6,7 +6,7 @@
 use std::sync::{Mutex, PoisonError};
 
 use results::exit_code;
-use search::frontend::usage;
+use search::executor::frontend::usage;
 use search::replay::Replay;
 use serde_json::{Value as Json, json};
 use tracer::inspect::{Origin, Request, Stub};

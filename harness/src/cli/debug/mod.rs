@@ -15,7 +15,7 @@ use clap::Args;
 use engine::driver::sim::freeze::Frozen;
 use protocol::NodeId;
 use results::{Span, exit_code};
-use search::frontend::usage;
+use search::executor::frontend::usage;
 use search::replay::{Difference, Replay};
 use search::run::UsageError;
 use search::run::symptom::Moment;

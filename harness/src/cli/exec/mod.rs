@@ -20,7 +20,7 @@ use cluster::host::doctor;
 use cluster::host::shell::quoted;
 use results::scenario::Seeds;
 use results::{Date, Span};
-use search::frontend::usage;
+use search::executor::frontend::usage;
 
 use super::run::Until;
 use super::{debug, help};

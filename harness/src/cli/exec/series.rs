@@ -6,8 +6,8 @@ use std::sync::Once;
 
 use cluster::host::machine;
 use results::{Overall, exit_code};
+use search::executor::interrupts::Interrupts;
 use search::executor::{self, Strategy};
-use search::interrupts::Interrupts;
 
 use super::seed::{self, Outcome, Ran};
 use super::{Arguments, gdb};

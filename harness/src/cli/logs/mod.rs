@@ -19,7 +19,7 @@ use results::timeline::Subject;
 use results::timeline::merged::{self, Entry, Filter, Kind};
 use results::trace_file::shown_group;
 use results::{CheckVerdict, RunDir, Span, exit_code};
-use search::frontend::usage;
+use search::executor::frontend::usage;
 use search::replay::Replay;
 use search::run::page::verdict_of;
 

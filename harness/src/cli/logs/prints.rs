@@ -4,7 +4,7 @@
 //! reaches a given location. The values become lines of the merged log.
 
 use results::timeline::merged::{Entry, Filter, Kind};
-use search::frontend::usage;
+use search::executor::frontend::usage;
 use search::replay::Replay;
 use tracer::inspect::Request;
 

@@ -9,7 +9,7 @@ use judge::signature::Signature;
 use results::exit_code;
 use results::scenario::Mark;
 use search::issue;
-use search::known_file::Suggestion;
+use search::known::file::Suggestion;
 use search::shrink::outcome::{Confirmation, Shrunk, size};
 use serde_json::json;
 

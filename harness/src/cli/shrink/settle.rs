@@ -15,7 +15,7 @@ use search::change::attribute::{Attributor, Conclusion, Visit};
 use search::change::base::Base;
 use search::change::pairs::{Builds, Compared};
 use search::change::report::Report;
-use search::launcher::Launcher;
+use search::executor::launcher::Launcher;
 use search::shrink::job::{Job, NotReproduced};
 
 use super::super::verdict_text::TEXT_AT;

@@ -7,7 +7,7 @@ use clap::Args;
 use cluster::host::machine;
 use engine::driver::storage;
 use results::exit_code;
-use search::frontend::usage;
+use search::executor::frontend::usage;
 use search::soak::merge::{Merged, find, merge};
 use search::soak::reports::summary::{Problem, State, Summary};
 use search::soak::reports::{Reported, claim, located, write_reports, write_scenarios};

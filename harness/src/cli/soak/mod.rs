@@ -12,7 +12,7 @@ use engine::driver::storage;
 use judge::triage::known::Known;
 use results::scenario::Mode;
 use results::{PartialSettings, Span, units};
-use search::frontend::usage;
+use search::executor::frontend::usage;
 use search::guide::{self, Search};
 use search::run::{Prepared, resolve, resolve_for_search};
 use search::soak::criteria::Criteria;
@@ -155,7 +155,7 @@ impl CriteriaFlags {
             super::output::print_note(&format!("{named} does not exist, so it accepts no failure"));
         }
 
-        let known = search::known_file::read(path)?;
+        let known = search::known::file::read(path)?;
         Ok(Known { ignores_bugs: self.no_known_bugs, ..known })
     }
 

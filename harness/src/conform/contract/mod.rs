@@ -27,7 +27,7 @@ use cluster::system::System;
 use results::PartialSettings;
 use results::scenario::Mode;
 use search::executor;
-use search::frontend::usage;
+use search::executor::frontend::usage;
 use search::run::SetupError;
 
 use super::{Request, Row};

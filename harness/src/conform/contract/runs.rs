@@ -10,7 +10,7 @@ use judge::ELECTIONS_MIN;
 use results::scenario::Mode;
 use results::script::ScriptedFault;
 use results::{Settings, Span};
-use search::launcher::Unwatched;
+use search::executor::launcher::Unwatched;
 use search::run::{Backend, Hooks};
 use serde_json::{Value as Json, json};
 use tokio::sync::mpsc;

@@ -15,7 +15,7 @@ use protocol::framing::Framing as WireFraming;
 use results::scenario::Mode;
 use results::{PartialSettings, Settings, Span};
 use search::executor;
-use search::frontend::usage;
+use search::executor::frontend::usage;
 use search::run::Prepared;
 use serde_json::Value as Json;
 use workloads::Keys;

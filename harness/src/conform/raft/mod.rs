@@ -12,7 +12,7 @@ mod suite;
 use std::collections::BTreeSet;
 
 use protocol::trace::TraceKind;
-use search::frontend::usage;
+use search::executor::frontend::usage;
 use search::run::UsageError;
 use search::situations::cases::{self, CASES, Case, Need};
 

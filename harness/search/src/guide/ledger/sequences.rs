@@ -12,7 +12,7 @@ use results::scenario::Episode;
 use serde::{Deserialize, Serialize};
 use workloads::random::Draw;
 
-use crate::stored::serde_as_array;
+use crate::files::stored::serde_as_array;
 
 /// The faults that follow the reply to a request.
 pub const FAULTS: [&str; 5] =

@@ -30,7 +30,7 @@ use serde_json::json;
 use super::shell::{Client, NODE_VARIABLES};
 use super::step::{Act, Step, Steps};
 use super::steps::as_read;
-use crate::frontend::Frontend;
+use crate::executor::frontend::Frontend;
 use crate::run::Provenance;
 use confirmation::{Confirmation, TRIES};
 use faults::Nemesis;

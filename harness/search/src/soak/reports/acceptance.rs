@@ -15,8 +15,8 @@ use judge::triage::known::{Day, GUESSED_REASON, KnownFailure, PlannedBug, Refusa
 use judge::triage::statistics::Rate;
 use serde::Serialize;
 
-use crate::known_file::Suggestion;
-use crate::known_update::{Amendment, Edit};
+use crate::known::file::Suggestion;
+use crate::known::update::{Amendment, Edit};
 use crate::soak::tally::Tally;
 use crate::soak::tally::groups::{Group, GroupKey};
 use crate::soak::tally::texts::Texts;

@@ -18,7 +18,7 @@ use serde::Serialize;
 use crate::change::attribute::Conclusion;
 use crate::change::functions::Reach;
 use crate::change::report::Report;
-use crate::junit::{Status, Suite};
+use crate::files::junit::{Status, Suite};
 use crate::soak::criteria::{Criteria, Outcome};
 use crate::soak::plan::Plan;
 use crate::soak::tally::Tally;

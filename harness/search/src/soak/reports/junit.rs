@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use super::summary::{CellSummary, CheckSummary, GroupSummary, State, Summary};
-use crate::junit::{Status, Suite, document};
+use crate::files::junit::{Status, Suite, document};
 use crate::soak::store::log::FaultTally;
 
 /// `folder` is the soak's directory, as it should appear in commands.

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use cluster::words::{plural, shown};
 use results::{Error, Settings, write_atomically};
 
-use crate::frontend::Frontend;
+use crate::executor::frontend::Frontend;
 use crate::guide::ledger::Coverage;
 use crate::guide::ledger::sequences::SequenceCoverage;
 use crate::guide::{Corpus, Guide, Search, guided};

@@ -14,7 +14,7 @@ use results::{Check, CheckVerdict, Overall, RunDir, RunVerdict, Span};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use crate::findings::{self, masked};
+use crate::known::findings::{self, masked};
 use crate::run::{Finished, RunResult};
 use crate::soak::store::log::{Experiment, FaultTally, Omitted, Record};
 

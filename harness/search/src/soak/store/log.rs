@@ -21,8 +21,8 @@ use serde::{Deserialize, Serialize};
 
 use super::migrate;
 use crate::change::attribute::Conclusion;
+use crate::files::stored::serde_as_array;
 use crate::guide::Origin;
-use crate::stored::serde_as_array;
 
 /// Version of the `runs.jsonl` format; field `v` of every line.
 pub const RUNS_FORMAT: u32 = 1;

@@ -16,10 +16,10 @@ use results::json_log::FormatOne;
 use results::{Error, write_atomically};
 use serde::{Deserialize, Serialize};
 
+use crate::files::stored::serde_as_array;
 use crate::soak::schedule::features::{
     FEATURES_MAX, Features, Kind, SIGNATURES_MAX, fault_hashes, words,
 };
-use crate::stored::serde_as_array;
 use counts::{Occurrences, Overlap, RunCount, add_counts};
 
 const FILE_NAME: &str = "contrast.json.zst";

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::stored::serde_as_array;
+use crate::files::stored::serde_as_array;
 
 pub trait Counter: Default {
     /// Adds the counts of other runs. The sums saturate.

@@ -1,0 +1,11 @@
+//! Finds or builds a system's programs, in the version that a run asks for.
+
+pub(super) mod binary;
+pub(super) mod build;
+pub mod cache;
+pub(super) mod class_path;
+pub(super) mod describe;
+pub(super) mod requires;
+pub(super) mod stamp;
+pub(super) mod upgrade;
+pub(super) mod versions;
