@@ -5,10 +5,10 @@
 //! table below defines both structs and the defaults. Unknown keys are rejected: a misspelt key
 //! would silently test something else.
 
-mod branch;
 mod byzantine;
 mod choices;
 mod episode;
+mod fork;
 mod maelstrom;
 mod overrides;
 mod stored;
@@ -22,10 +22,10 @@ use protocol::launch::{Disk, Timing};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value as Json;
 
-pub use branch::{Branch, SiteName};
 pub use byzantine::ByzantineNodes;
 pub use choices::{Draws, Mark, Mode, TimingKeys};
 pub use episode::{Aftermath, Episode};
+pub use fork::{Fork, SiteName};
 pub use maelstrom::{LatencyDist, Topology};
 pub use overrides::Overrides;
 
@@ -246,7 +246,7 @@ scenario_keys! {
         /// Whether the nodes switch back after the upgrade.
         rollback: bool,
         /// Changes of seed during a lockstep run, in order of time.
-        branch: Vec<Branch>,
+        branch: Vec<Fork>,
         /// The number of variants to run when the scenario is used as a regression test.
         variants: Option<u32>,
         /// Changes to the default heuristics, in order: `NAME` or `no-NAME`.
@@ -385,7 +385,7 @@ impl Settings {
             }
         };
 
-        self.check_branches()?;
+        self.check_forks()?;
         self.check_episodes()?;
         within("nodes", self.nodes, NODES_MAX)?;
         within("clients", self.clients, CLIENTS_MAX)?;

@@ -11,7 +11,7 @@ use cluster::manifest::Manifest;
 use judge::causes::{causes, findings};
 use judge::signature::Signature;
 use judge::triage::statistics::Rate;
-use results::scenario::Branch;
+use results::scenario::Fork;
 use results::{RunVerdict, exit_code};
 use search::executor::frontend::usage;
 use search::executor::launcher::{recurrences, violations};
@@ -48,7 +48,7 @@ pub struct Arguments {
     same_failure: Option<Option<Signature>>,
     /// Keep a lockstep run identical up to TIME, and take all later random choices from SEED.
     #[arg(long, value_name = "TIME:SEED", conflicts_with_all = ["times", "variants"])]
-    branch: Option<Branch>,
+    branch: Option<Fork>,
     /// Parallel runs [default: the number of CPUs with --variants, else 1].
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
     jobs: Option<u32>,
@@ -96,7 +96,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         return variants::rate(replay, count, jobs, only, overrides.trust_embedded, out, *format);
     }
     if let Some(branch) = arguments.branch {
-        return variants::branch(replay, branch, out, *verbose, *format);
+        return variants::fork(replay, branch, out, *verbose, *format);
     }
     match replay.prepared.backend().is_deterministic() {
         true => compare(&replay, arguments),

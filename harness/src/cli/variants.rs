@@ -16,7 +16,7 @@ use judge::triage::known::Known;
 use judge::triage::recurrence::{Measurement, Presence, Recurrence, needed};
 use judge::triage::statistics::Rate;
 use judge::triage::trial::Wanted;
-use results::scenario::Branch;
+use results::scenario::Fork;
 use results::{RunVerdict, Settings, Span, exit_code};
 use search::executor::frontend::{Frontend as _, usage};
 use search::executor::launcher::{Launcher, recurrences, violations};
@@ -37,24 +37,24 @@ const NO_EARLIER_RATE: &str = "the recorded files have changed, so the earlier f
 const PACKED_RATE: &str = "the run has a pack: with --trust-embedded and --binary or --system, the earlier \
     failure rate is measured on the packed programs";
 
-/// Runs one branch as an ordinary run.
-pub fn branch(
+/// Runs one fork as an ordinary run.
+pub fn fork(
     replay: Replay,
-    branch: Branch,
+    fork: Fork,
     out: &Path,
     verbose: bool,
     format: Format,
 ) -> anyhow::Result<u8> {
     replay.require_lockstep("--branch")?;
     if let Some(end) = replay.manifest.times.end.map(|end| Span(Duration::from_nanos(end)))
-        && branch.at >= end
+        && fork.at >= end
     {
         return Err(
-            usage(format!("cannot fork the run at {}: the run ended at {end}", branch.at)).into()
+            usage(format!("cannot fork the run at {}: the run ended at {end}", fork.at)).into()
         );
     }
     let mut replay = replay.for_variations();
-    replay.scenario = replay.scenario.branched(branch);
+    replay.scenario = replay.scenario.forked(fork);
     let mut code = exit_code::UNKNOWN;
     replay.run(1, 1, out, runtime()?.handle(), |finished| {
         let verdict = match finished.result {
@@ -132,7 +132,7 @@ pub fn rate(
             .map(|it| Some(it.in_any_build()).filter(is_distinct).unwrap_or(it.clone()))
             .collect();
         // Some of these variations may be undecided.
-        variations.unbranched = needed(before).map_or(0, |it| it.max(count - count / 4));
+        variations.unforked = needed(before).map_or(0, |it| it.max(count - count / 4));
     }
 
     let wanted =
@@ -214,7 +214,7 @@ fn earlier_rate(
     let source = if faulty.prepared.is_packed() { ", with the packed programs" } else { "" };
     Terminal.step(&format!("measuring how often the recorded build fails{source}"));
     let mut variations = Variations::of(&faulty.scenario, &faulty.recorded, None)?;
-    variations.unbranched = u32::MAX;
+    variations.unforked = u32::MAX;
 
     let scratch = Scratch::new("variants")?;
     let launcher = Launcher { prepared: &faulty.prepared, out: scratch.path(), ..launcher };
@@ -248,7 +248,7 @@ fn print(
     for (kind, Rate { failed, runs }) in &results.by_kind {
         let kind = match kind {
             Kind::Unchanged => "the recorded scenario",
-            Kind::Branch => "the same start, then other timing and operations",
+            Kind::Fork => "the same start, then other timing and operations",
             Kind::OtherSeed => "the same faults under other seeds",
         };
         page.paragraph(TEXT_AT, &format!("{failed} of {runs}: {kind}"));

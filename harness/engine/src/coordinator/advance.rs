@@ -6,8 +6,8 @@
 //! changing it changes the digests of lockstep runs.
 
 use super::Coordinator;
+use super::compare::bursts::Context;
 use super::compare::replicas::Replicas;
-use super::compare::rounds::Context;
 use super::episode_runner::EpisodeRunner;
 use super::event::{Action, Ending, Nanos, Note};
 use super::limits;
@@ -30,7 +30,7 @@ impl Coordinator {
             Phase::FinalReads { until, .. } => Some(*until).filter(|until| *until > now),
             Phase::Recovering(wait) => Some(wait.until(now)),
             Phase::Comparing => self.replicas.as_ref().and_then(Replicas::next_wakeup),
-            Phase::Preparing if self.workload.is_rounds() => Some(self.startup.until),
+            Phase::Preparing if self.workload.is_bursts() => Some(self.startup.until),
             Phase::Draining | Phase::Concluding => self.detector.retry_at().filter(|at| *at > now),
             Phase::Preparing | Phase::Closing | Phase::Finished => None,
         };
@@ -91,7 +91,7 @@ impl Coordinator {
         self.workload.follow(now, new);
     }
 
-    fn advance_rounds(&mut self, now: Nanos, out: &mut Vec<Action>) {
+    fn advance_bursts(&mut self, now: Nanos, out: &mut Vec<Action>) {
         // Only the last comparison waits for silent nodes, and so must know when waiting is futile.
         let (mut wait_limit, mut is_quorum_lost) = (None, false);
         if matches!(self.phase, Phase::Comparing) {
@@ -100,12 +100,12 @@ impl Coordinator {
         }
 
         let Coordinator { workload, faults, nodes, clients, generators, .. } = self;
-        let Workload::Rounds(rounds) = workload else { return };
-        let (epoch, had_diverged) = (self.continuity.epoch, rounds.has_diverged());
+        let Workload::Bursts(bursts) = workload else { return };
+        let (epoch, had_diverged) = (self.continuity.epoch, bursts.has_diverged());
         let is_healed = faults.is_healed()
             && faults.operator.actions.is_idle()
             && faults.operator.membership_problem().is_none();
-        rounds.advance(&mut Context {
+        bursts.advance(&mut Context {
             now,
             is_healed,
             epoch,
@@ -116,11 +116,11 @@ impl Coordinator {
             workload: generators,
             out,
         });
-        faults.suspend(now, rounds.needs_calm(now));
+        faults.suspend(now, bursts.needs_calm(now));
 
         // Later differences would only be consequences of this one.
-        if rounds.has_diverged() && !had_diverged {
-            out.push(Action::Note(Note::States(rounds.results().into())));
+        if bursts.has_diverged() && !had_diverged {
+            out.push(Action::Note(Note::States(bursts.results().into())));
             if let Phase::Running { until } = &mut self.phase {
                 *until = now;
             }
@@ -160,7 +160,7 @@ impl Coordinator {
         if let Phase::Running { until } = &mut self.phase
             && let saved @ 1.. = self.faults.fast_forward(now)
         {
-            // A branch's `heal_at` is not part of the script, so it does not move.
+            // A fork's `heal_at` is not part of the script, so it does not move.
             if *until != self.heal_at {
                 *until = until.saturating_sub(saved);
             }
@@ -172,7 +172,7 @@ impl Coordinator {
     fn advance_episodes(&mut self, now: Nanos, out: &mut Vec<Action>) {
         let is_running = matches!(self.phase, Phase::Running { until } if now < until);
         let may_have_diverged =
-            matches!(&self.workload, Workload::Rounds(it) if it.is_suspicious());
+            matches!(&self.workload, Workload::Bursts(it) if it.is_suspicious());
         if is_running
             && !may_have_diverged
             && self.direct(now, out, EpisodeRunner::advance) == Some(false)
@@ -238,7 +238,7 @@ impl Coordinator {
 
         self.clients.advance(now, &mut self.generators, out);
         self.follow(now, out, followed);
-        self.advance_rounds(now, out);
+        self.advance_bursts(now, out);
         self.follow(now, out, followed);
         self.compare_versions(now, out);
         if let Workload::Commands(commands) = &mut self.workload {

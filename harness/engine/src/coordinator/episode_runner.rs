@@ -465,10 +465,10 @@ impl EpisodeRunner {
         if cluster.now < self.next_load {
             return;
         }
-        if let Workload::Rounds(rounds) = cluster.workload
+        if let Workload::Bursts(bursts) = cluster.workload
             && is_wanted
         {
-            rounds.request(cluster.now, "", matches!(self.stage, Stage::Settling { .. }));
+            bursts.request(cluster.now, "", matches!(self.stage, Stage::Settling { .. }));
         } else if cluster.pending() < 2 {
             cluster.send_next(None, false);
         }

@@ -40,7 +40,7 @@ use protocol::NodeId;
 use protocol::launch::Timing;
 use results::fault_group::Group;
 use results::fault_log::{FaultEvent, FaultOp, Healing, SkipReason};
-use results::scenario::Branch;
+use results::scenario::Fork;
 use workloads::random::Stream;
 
 use super::event::{Action, Armed, ClockSetting, Nanos, client_name, nanos};
@@ -209,13 +209,13 @@ impl Faults {
         self.traps.reseed(now, seed);
     }
 
-    /// Schedules random faults on the node that a branch's `strike` selects.
-    pub fn strike(&mut self, now: Nanos, branch: Branch, host: usize, node: &NodeId) {
-        if let Some(site) = branch.site {
+    /// Schedules random faults on the node that a fork's `strike` selects.
+    pub fn strike(&mut self, now: Nanos, fork: Fork, host: usize, node: &NodeId) {
+        if let Some(site) = fork.site {
             let watch = tracer::SiteWatch::Named(site.as_str().to_owned(), Some(host));
-            return self.traps.strike(now, branch.seed, watch);
+            return self.traps.strike(now, fork.seed, watch);
         }
-        for (after, fault) in self.source.strikes(branch, node) {
+        for (after, fault) in self.source.strikes(fork, node) {
             self.queue.add(now.saturating_add(after), fault);
         }
     }

@@ -33,7 +33,7 @@ use protocol::NodeId;
 use protocol::any::AnyReply;
 use results::fault_group::Group;
 use results::fault_log::FaultEvidence;
-use results::scenario::Branch;
+use results::scenario::Fork;
 use tracer::SiteWatch;
 use workloads::generator::Generators;
 
@@ -48,7 +48,7 @@ use nodes::exits::Exits;
 pub use nodes::exits::{ExitRule, end_of_log};
 use phases::Phase;
 pub use plan::{
-    ActionPlan, ClientPlan, ExitPlan, FaultPlan, Plan, RecoveryPlan, RoundsPlan, Schedule, SqlPlan,
+    ActionPlan, BurstsPlan, ClientPlan, ExitPlan, FaultPlan, Plan, RecoveryPlan, Schedule, SqlPlan,
 };
 use progress::failure_detector::FailureDetector;
 use progress::health_probe::HealthProbe;
@@ -66,7 +66,7 @@ pub use workload::totals::Totals;
 pub struct Coordinator {
     phase: Phase,
     ending: Ending,
-    /// The time at which a branch ends the workload early.
+    /// The time at which a fork ends the workload early.
     heal_at: Nanos,
 
     nodes: Nodes,
@@ -184,12 +184,12 @@ impl Coordinator {
         out
     }
 
-    /// Takes all further draws from the branch's seed.
-    pub fn branch(&mut self, now: Nanos, branch: Branch) {
-        self.clients.reseed(branch.seed);
-        self.generators.reseed(branch.seed);
-        self.workload.reseed(branch.seed);
-        self.heal_at = branch.heal_at.map_or(self.heal_at, |at| nanos(at.0));
+    /// Takes all further draws from the fork's seed.
+    pub fn fork(&mut self, now: Nanos, fork: Fork) {
+        self.clients.reseed(fork.seed);
+        self.generators.reseed(fork.seed);
+        self.workload.reseed(fork.seed);
+        self.heal_at = fork.heal_at.map_or(self.heal_at, |at| nanos(at.0));
         let now = match &mut self.phase {
             // The schedule's clock is at 0 until the workload begins.
             Phase::Starting { .. } | Phase::Preparing => 0,
@@ -199,13 +199,13 @@ impl Coordinator {
             }
             _ => return,
         };
-        if !branch.keep_faults {
-            self.faults.reseed(now, branch.seed);
-            self.episode_runner.iter_mut().for_each(|it| it.reseed(branch.seed));
+        if !fork.keep_faults {
+            self.faults.reseed(now, fork.seed);
+            self.episode_runner.iter_mut().for_each(|it| it.reseed(fork.seed));
         }
-        let host = branch.strike.and_then(|it| (it as usize).checked_sub(1));
+        let host = fork.strike.and_then(|it| (it as usize).checked_sub(1));
         if let Some((host, node)) = host.and_then(|it| Some((it, self.nodes.ids.get(it)?))) {
-            self.faults.strike(now, branch, host, node);
+            self.faults.strike(now, fork, host, node);
         }
     }
 
@@ -579,8 +579,8 @@ impl Coordinator {
         if let Some(replicas) = &mut self.replicas {
             replicas.ended(now, client, msg_id, result);
         }
-        if let Workload::Rounds(rounds) = &mut self.workload {
-            rounds.scanner.ended(now, client, msg_id, result);
+        if let Workload::Bursts(bursts) = &mut self.workload {
+            bursts.scanner.ended(now, client, msg_id, result);
         }
     }
 

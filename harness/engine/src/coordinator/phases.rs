@@ -13,7 +13,7 @@ use cluster::manifest::LivenessFailure::{Membership, UnresponsiveNode};
 use protocol::NodeId;
 
 use super::Coordinator;
-use super::compare::rounds::Goal;
+use super::compare::bursts::Goal;
 use super::episode_runner::EpisodeRunner;
 use super::event::{Action, Ending, Nanos, Note, Report, nanos};
 use super::limits;
@@ -25,7 +25,7 @@ use super::workload::support::Support;
 pub(super) enum Phase {
     /// Nodes start and elect a leader.
     Starting { until: Nanos },
-    /// Test commands or rounds prepare the system.
+    /// Test commands or bursts prepare the system.
     Preparing,
     /// Workload and faults.
     Running { until: Nanos },
@@ -33,7 +33,7 @@ pub(super) enum Phase {
     Closing,
     /// All faults are healed, and their nodes restart or resume.
     Healing { until: Nanos },
-    /// The operator's actions are undone, and the last round ends.
+    /// The operator's actions are undone, and the last burst ends.
     Restoring { until: Nanos },
     /// The workload continues until the cluster makes progress.
     Recovering(RecoveryWait),
@@ -139,13 +139,13 @@ impl Coordinator {
     }
 
     fn await_preparation(&mut self, now: Nanos, out: &mut Vec<Action>) -> Option<Phase> {
-        if let Workload::Rounds(rounds) = &self.workload
+        if let Workload::Bursts(bursts) = &self.workload
             && self.workload.has_goal()
         {
             if now < self.startup.until {
                 return None;
             }
-            let (limit, why) = (self.startup.limit, rounds.problem());
+            let (limit, why) = (self.startup.limit, bursts.problem());
             let why = format!("the cluster was not ready for commands within {limit:?}: {why}");
             return Some(self.begin_stop(now, Ending::NeverServed(why), out));
         }
@@ -163,7 +163,7 @@ impl Coordinator {
         let has_status = !self.workload.is_commands() && self.nodes.have_status();
         self.recovery.may_extend &= !has_status;
         self.health_probe.take_if(|_| has_status);
-        if !has_status && !self.workload.is_rounds() {
+        if !has_status && !self.workload.is_bursts() {
             self.clients.watch_nodes();
         }
 
@@ -255,11 +255,11 @@ impl Coordinator {
                 let is_down = commands.service.is_down() || unready.is_some();
                 (unready, is_down, commands.await_service(now))
             }
-            Workload::Operations | Workload::Rounds(_) => (
+            Workload::Operations | Workload::Bursts(_) => (
                 self.faults.operator.membership_problem().map(|why| (Membership, why)),
                 self.clients.is_a_bound_node_missing(),
                 // Only fences follow the last heal.
-                !self.workload.is_rounds() && self.clients.await_service(now, &self.generators),
+                !self.workload.is_bursts() && self.clients.await_service(now, &self.generators),
             ),
         };
         let absences = self.nodes.absences();
@@ -300,8 +300,8 @@ impl Coordinator {
         if !self.clients.is_idle() || !self.workload.are_commands_idle(now) {
             return None;
         }
-        // A retried command of the rounds could overwrite a difference, so it waits for the comparison.
-        if !self.workload.is_rounds() && self.retry_unanswered(now, out) {
+        // A retried command of the bursts could overwrite a difference, so it waits for the comparison.
+        if !self.workload.is_bursts() && self.retry_unanswered(now, out) {
             return None;
         }
 
@@ -357,7 +357,7 @@ impl Coordinator {
     fn begin_comparison(&mut self, now: Nanos, out: &mut Vec<Action>) -> Phase {
         let has_quorum = !self.is_quorum_lost();
         let Some(replicas) = &mut self.replicas else {
-            if !self.workload.is_rounds() {
+            if !self.workload.is_bursts() {
                 return self.complete(now, out);
             }
             self.clients.cancel_queued();
@@ -379,8 +379,8 @@ impl Coordinator {
         if self.workload.has_goal() {
             return None;
         }
-        if self.workload.is_rounds() {
-            self.close_rounds(out);
+        if self.workload.is_bursts() {
+            self.close_bursts(out);
             return Some(Phase::Concluding);
         }
 
@@ -486,7 +486,7 @@ impl Coordinator {
         }
         out.extend(self.clients.unclear.take().map(Action::Note));
         out.extend(self.faults.operator.actions.close().map(Note::Actions).map(Action::Note));
-        self.close_rounds(out);
+        self.close_bursts(out);
         self.note_silences(out);
 
         let orderly = ending == Ending::Completed;

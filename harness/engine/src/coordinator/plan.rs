@@ -55,7 +55,7 @@ pub struct Plan {
     pub workload: Generators,
     /// Test commands, which replace the operations of `workload`.
     pub commands: Option<super::Selection>,
-    pub rounds: Option<RoundsPlan>,
+    pub bursts: Option<BurstsPlan>,
     pub faults: FaultPlan,
     pub clients: ClientPlan,
     pub recovery: RecoveryPlan,
@@ -64,7 +64,7 @@ pub struct Plan {
 
 /// The workload `api`.
 #[derive(Clone)]
-pub struct RoundsPlan {
+pub struct BurstsPlan {
     /// The groups of this run.
     pub api: Arc<Api>,
     /// The mean time between two commands.
@@ -289,13 +289,13 @@ impl Plan {
             + usize::from(
                 self.clients.has_versioned_reads
                     || self.commands.is_some()
-                    || self.rounds.is_some(),
+                    || self.bursts.is_some(),
             )
             + usize::from(self.has_health_probe())
     }
 
     pub(super) fn has_health_probe(&self) -> bool {
-        self.rounds.is_some() || self.clients.has_local_reads
+        self.bursts.is_some() || self.clients.has_local_reads
     }
 
     /// The readiness probe: a request without an effect on the checked state.

@@ -39,7 +39,7 @@ pub enum Source {
     Random,
     Steered,
     /// A planned run that omitted a fault.
-    Damped,
+    Suppressed,
     /// A failed run of this soak, on another build.
     Rerun,
     /// A run that looks for an earlier soak's failure.

@@ -1,28 +1,28 @@
 //! The inputs that, together with its scenario, repeat a run of a soak.
 //!
-//! The seed suffices only for a plain random run. A search may also reseed a run midway (branches),
+//! The seed suffices only for a plain random run. A search may also reseed a run midway (forks),
 //! add short experiments (episodes), script a situation, or omit faults and commands. Triage keeps
 //! these with a failure, so that its run can be repeated on another build.
 
 use cluster::nemesis::schedule::heuristics::{Heuristic, OFF, is_marker};
 use cluster::system::api::{DENSE_LENGTH, DENSE_RATE};
 use results::Settings;
-use results::scenario::{Branch, Episode};
+use results::scenario::{Episode, Fork};
 use serde::{Deserialize, Serialize};
 
-/// The seed, and the branches or episodes, that determine a run of a scenario.
+/// The seed, and the forks or episodes, that determine a run of a scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
     pub seed: u64,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub branches: Vec<Branch>,
+    pub branches: Vec<Fork>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub episodes: Vec<Episode>,
     /// The faults and groups that it does not draw.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub omitted: Vec<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stage: Option<Stage>,
+    pub stage: Option<RunKind>,
     /// The command templates that it does not draw.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub damped: Vec<String>,
@@ -34,25 +34,25 @@ pub struct Origin {
 /// A run of the workload `api`, or of the SQL client, that does not have all faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Stage {
+pub enum RunKind {
     Dense,
     Recoveries,
     Rounds,
 }
 
-impl Stage {
+impl RunKind {
     fn apply(self, run: &mut Settings) {
         // A stage is the run's profile, so the seed draws no other.
         let names = run.heuristics.get_or_insert_default();
         names.retain(|it| !is_marker(it));
 
         match self {
-            Stage::Recoveries => names.push(Heuristic::Recoveries.name().to_owned()),
-            Stage::Rounds => {
+            RunKind::Recoveries => names.push(Heuristic::Recoveries.name().to_owned()),
+            RunKind::Rounds => {
                 names.push(Heuristic::OnlyRounds.name().to_owned());
                 (run.faults, run.rate) = (vec!["none".to_owned()], Some(DENSE_RATE));
             }
-            Stage::Dense => {
+            RunKind::Dense => {
                 run.faults = vec!["none".to_owned()];
                 (run.rate, run.time_limit) = (Some(DENSE_RATE), run.time_limit.min(DENSE_LENGTH));
             }
@@ -81,9 +81,9 @@ impl Origin {
     /// The run as a scenario.
     pub fn of(&self, scenario: &Settings) -> Settings {
         let omitted = self.omitted.iter().map(|name| format!("{OFF}{name}"));
-        let damped = self.damped.iter().flat_map(|name| [":", OFF, name]);
+        let suppressed = self.damped.iter().flat_map(|name| [":", OFF, name]);
         let mut run = Settings {
-            workload: [&*scenario.workload].into_iter().chain(damped).collect(),
+            workload: [&*scenario.workload].into_iter().chain(suppressed).collect(),
             seed: Some(self.seed),
             faults: scenario.faults.iter().cloned().chain(omitted).collect(),
             branch: self.branches.clone(),

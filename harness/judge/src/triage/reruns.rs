@@ -69,7 +69,7 @@ impl Night {
             _ if builds.iter().all(|(cell, _)| *cell != kind.cell) => None,
             Source::Rerun if run.is_some_and(|it| own.contains(&it.number)) => Some(Role::OwnSeed),
             Source::Random | Source::Steered | Source::Rerun => Some(Role::Independent),
-            Source::Damped | Source::Retry | Source::Experiment => Some(Role::Biased),
+            Source::Suppressed | Source::Retry | Source::Experiment => Some(Role::Biased),
         }));
         if sample.decided.failed > 0 {
             return None;

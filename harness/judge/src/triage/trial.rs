@@ -43,7 +43,7 @@ pub enum Role {
     OwnSeed,
     /// It had the same chance of failing as the runs that measured the earlier rate.
     Independent,
-    /// It can show the failure, but not its absence, like a branch or a run without some fault.
+    /// It can show the failure, but not its absence, like a fork or a run without some fault.
     Biased,
 }
 

@@ -307,7 +307,7 @@ impl Base {
             op: Vec::new(),
             episode: None,
             time_limit: PROBE_LENGTH,
-            ..scenario.clone().unbranched()
+            ..scenario.clone().unforked()
         };
         let opened = |finished: Result<Finished, String>| {
             let finished = finished.ok()?;

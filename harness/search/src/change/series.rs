@@ -158,7 +158,7 @@ impl Series<'_> {
             Stream::new(scenario.seed.unwrap_or(0), "trials").at(number as u64).below(1 << 32);
         // Episodes take their times from the run itself.
         let pace = if scenario.episodes().is_empty() { pace } else { 1.0 };
-        let mut varied = stretched(scenario.clone().unbranched(), pace);
+        let mut varied = stretched(scenario.clone().unforked(), pace);
 
         // Shrinking removes a wait that the start or the recovery supplies anyway.
         if !scenario.op.is_empty() && pace > 1.0 {

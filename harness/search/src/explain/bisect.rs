@@ -1,8 +1,8 @@
-//! Bisects for the time at which the failure rate of branches rises.
+//! Bisects for the time at which the failure rate of forks rises.
 //!
-//! A *branch* repeats a failing run up to some time, and then continues with a new seed. The rise
+//! A *fork* repeats a failing run up to some time, and then continues with a new seed. The rise
 //! therefore locates the event that made the failure likely. Each rate is estimated from a sample
-//! of branches (a *probe*), so a rise is also tested for significance.
+//! of forks (a *probe*), so a rise is also tested for significance.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -12,11 +12,11 @@ use serde::Serialize;
 
 /// Bisection ends at an interval of this length, in ns.
 const RESOLUTION: u64 = 1_000_000;
-/// The number of times that the survey probes, and its branches at each.
+/// The number of times that the survey probes, and its forks at each.
 const SURVEY_PROBES: usize = 5;
 const SURVEY_SAMPLES: u32 = 2;
 
-/// The failure rate of branches at one time of the run.
+/// The failure rate of forks at one time of the run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct Probe {
     pub time: u64,
@@ -31,15 +31,15 @@ pub struct Rise {
     pub to: Probe,
 }
 
-/// The branches of one probe.
+/// The forks of one probe.
 #[derive(Clone, Copy, Default)]
 struct Sample {
     rate: Rate,
-    /// Includes the inconclusive branches, which `rate` omits.
+    /// Includes the inconclusive forks, which `rate` omits.
     tried: u32,
 }
 
-/// The probes so far, each with the number of branches that it has tried.
+/// The probes so far, each with the number of forks that it has tried.
 struct Sampler<M> {
     samples: u32,
     workers: u32,
@@ -48,8 +48,8 @@ struct Sampler<M> {
 }
 
 impl<M: FnMut(u64, Range<u32>) -> Option<Rate>> Sampler<M> {
-    /// Runs the branches that start at `time`, and returns their failure rate. With a `threshold`,
-    /// stops once the remaining branches cannot move the rate across it.
+    /// Runs the forks that start at `time`, and returns their failure rate. With a `threshold`,
+    /// stops once the remaining forks cannot move the rate across it.
     fn probe(&mut self, time: u64, threshold: Option<f64>) -> Option<Rate> {
         loop {
             let Sample { rate, tried } = self.probes.get(&time).copied().unwrap_or_default();
@@ -74,7 +74,7 @@ impl<M: FnMut(u64, Range<u32>) -> Option<Rate>> Sampler<M> {
     }
 
     /// A coarse bisection comes first, so that a small budget still says something. The exact one
-    /// mostly probes the same times, and reuses these branches.
+    /// mostly probes the same times, and reuses these forks.
     fn survey(&mut self, end: u64) -> Option<()> {
         let (mut low, mut high) = (0, end.div_ceil(RESOLUTION));
         for _ in 0..SURVEY_PROBES {
@@ -115,7 +115,7 @@ impl<M: FnMut(u64, Range<u32>) -> Option<Rate>> Sampler<M> {
 }
 
 /// Measures the failure rate at times 0 and `end`, then bisects for the time at which it is halfway
-/// between the two, until `measure` gives up. Each probe has `samples` branches, and each call of
+/// between the two, until `measure` gives up. Each probe has `samples` forks, and each call of
 /// `measure` runs at most `workers` of them. If the rate is not monotonic, one of its crossings is
 /// found. Returns the probes in order of time.
 pub fn bisect(

@@ -1,7 +1,7 @@
 //! Finds the moment at which a lockstep run's failure became likely, by branching it.
 //!
-//! The cause of a failure can lie long before its symptom. A *branch* repeats the run up to some
-//! time, and then continues with a new seed. Branches that start after the decisive event fail more
+//! The cause of a failure can lie long before its symptom. A *fork* repeats the run up to some
+//! time, and then continues with a new seed. Forks that start after the decisive event fail more
 //! often than those before it, so `explain` lists the events at which that rate rises.
 
 mod bisect;
@@ -15,7 +15,7 @@ use cluster::manifest::Manifest;
 use judge::finding::locate;
 use judge::signature::Signature;
 use judge::triage::statistics::Rate;
-use results::scenario::Branch;
+use results::scenario::Fork;
 use results::timeline::{self, Step};
 use results::{RunVerdict, Settings, Span};
 use workloads::random::Stream;
@@ -51,7 +51,7 @@ pub struct Explanation {
     pub incomplete: Option<&'static str>,
 }
 
-/// Replays the run, then bisects with up to `samples` branches per probe, `jobs` at a time.
+/// Replays the run, then bisects with up to `samples` forks per probe, `jobs` at a time.
 pub fn explain(
     replay: &Replay,
     check: &Signature,
@@ -143,7 +143,7 @@ pub fn found_at(run: &results::RunDir, verdict: &RunVerdict, check: &Signature) 
     found[0].time_ns
 }
 
-/// Runs branches at one time. All probes use the same seeds, which reduces the variance of their
+/// Runs forks at one time. All probes use the same seeds, which reduces the variance of their
 /// differences.
 fn measure(
     base: &Settings,
@@ -157,9 +157,9 @@ fn measure(
     let seeds = Stream::new(base.seed.unwrap_or(0), "explain");
     let fails = |number: u32| -> anyhow::Result<Option<bool>> {
         let seed = seeds.at(number.into()).bits();
-        let mut branch = Branch::new(Span(Duration::from_nanos(time)), seed);
-        branch.heal_at = heal_at.map(Span);
-        let Some(finished) = launcher.run_on_sound_disk(&base.branched(branch))? else {
+        let mut fork = Fork::new(Span(Duration::from_nanos(time)), seed);
+        fork.heal_at = heal_at.map(Span);
+        let Some(finished) = launcher.run_on_sound_disk(&base.forked(fork))? else {
             return Ok(None);
         };
         let _ = std::fs::remove_dir_all(finished.run_dir.path());

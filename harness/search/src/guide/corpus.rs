@@ -2,7 +2,7 @@
 //! places at which they occurred.
 //!
 //! As in a coverage-guided fuzzer, rare states are preferred as starting points. A new run (a
-//! *branch*) repeats an earlier one up to such a place, and then continues with a new seed. `Site`
+//! *fork*) repeats an earlier one up to such a place, and then continues with a new seed. `Site`
 //! here means that place: a run, a time and a node.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,12 +23,12 @@ const STATES_MAX: usize = 20_000;
 /// The maximum number of sites per state. A new one replaces the oldest, so that node options and
 /// seeds keep changing.
 const SITES_MAX: usize = 3;
-/// The share of branches that start at an untried crash point, as long as there is one.
+/// The share of forks that start at an untried crash point, as long as there is one.
 const UNTRIED_SHARE: f64 = 0.7;
 /// Unreferenced runs are dropped once this many runs have been added since the last collection.
 const GARBAGE_MAX: usize = 1_000;
 
-/// A moment of a run at which a state occurred, and from which a branch can start.
+/// A moment of a run at which a state occurred, and from which a fork can start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Site {
     /// The key of its run in [`Corpus::runs`].
@@ -47,7 +47,7 @@ impl Site {
         Site { run: 0, time, ready, node, halt_after }
     }
 
-    /// The weight for choosing this site. A branch must re-execute the run up to its site, so early
+    /// The weight for choosing this site. A fork must re-execute the run up to its site, so early
     /// sites are strongly preferred.
     fn weight(&self, overhead: u64) -> f64 {
         (self.time as f64 + overhead as f64 + 1.0).powi(-3)
@@ -56,9 +56,9 @@ impl Site {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct State {
-    /// The number of runs that reached the state after their last branch.
+    /// The number of runs that reached the state after their last fork.
     runs: u64,
-    /// The number of branches from the state.
+    /// The number of forks from the state.
     picks: u64,
     /// Oldest first.
     sites: Vec<Site>,
@@ -90,8 +90,8 @@ pub(super) struct Pick {
     run: u64,
 }
 
-/// The start of the next branch.
-pub(super) struct BranchPoint {
+/// The start of the next fork.
+pub(super) struct ForkPoint {
     pub pick: Pick,
     pub site: Site,
     /// The run that reached the site.
@@ -102,7 +102,7 @@ pub(super) struct BranchPoint {
 pub(super) struct Visit<'a> {
     pub signal: Signal,
     pub name: &'a str,
-    /// `None` if no branch may start there.
+    /// `None` if no fork may start there.
     pub site: Option<Site>,
 }
 
@@ -169,9 +169,9 @@ impl Corpus {
         self.runs_max = self.runs.len() + GARBAGE_MAX;
     }
 
-    /// Chooses a site to branch from. The signal is drawn first, so that a signal with many states
-    /// cannot dominate. `overhead` is the cost of a branch apart from its prefix, in virtual ns.
-    pub(super) fn pick(&mut self, overhead: u64, draw: &mut Draw) -> Option<BranchPoint> {
+    /// Chooses a site to fork from. The signal is drawn first, so that a signal with many states
+    /// cannot dominate. `overhead` is the cost of a fork apart from its prefix, in virtual ns.
+    pub(super) fn pick(&mut self, overhead: u64, draw: &mut Draw) -> Option<ForkPoint> {
         let crash_points = self.states.get(&Signal::CrashPoint).into_iter().flatten();
         let untried = crash_points.filter(|(_, it)| it.picks == 0 && !it.sites.is_empty());
         let rarest = untried.min_by_key(|(_, it)| it.runs).filter(|_| draw.chance(UNTRIED_SHARE));
@@ -194,10 +194,10 @@ impl Corpus {
         state.picks = state.picks.saturating_add(1);
         let site = *weighted(state.sites.iter(), |it| it.weight(overhead), draw)?;
         let pick = Pick { signal, state: name, time: site.time, run: site.run };
-        Some(BranchPoint { pick, site, parent: self.runs.get(&site.run)?.clone() })
+        Some(ForkPoint { pick, site, parent: self.runs.get(&site.run)?.clone() })
     }
 
-    /// Removes a site. If `is_missed`, the branch did not reach the state, and does not count as a
+    /// Removes a site. If `is_missed`, the fork did not reach the state, and does not count as a
     /// pick.
     pub(super) fn forget(&mut self, pick: &Pick, is_missed: bool) {
         if let Some(state) =

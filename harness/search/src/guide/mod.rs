@@ -1,11 +1,11 @@
 //! The searches that learn from earlier runs.
 //!
 //! The guided search repeats a run up to a rare state, and continues it with a new seed (a
-//! *branch*). The search of *episodes* holds a thread at a code location while other operations or
+//! *fork*). The search of *episodes* holds a thread at a code location while other operations or
 //! a fault run, and records the combinations that it has covered in a [`ledger`].
 //!
 //! [`signals`] reads what a run reached, the [`Corpus`] remembers it, and the [`Guide`] chooses the
-//! next run. A run is a scenario with a seed, and branches or episodes, so it replays without the
+//! next run. A run is a scenario with a seed, and forks or episodes, so it replays without the
 //! corpus.
 
 mod corpus;
@@ -23,13 +23,13 @@ use std::time::Duration;
 use cluster::nemesis::episode::Log;
 use cluster::nemesis::schedule::follow_up::{log_uniform, shortly};
 use cluster::nemesis::schedule::heuristics::{Heuristic, Heuristics, OFF};
-use results::scenario::{Branch, Episode, SiteName};
+use results::scenario::{Episode, Fork, SiteName};
 use results::{Check, CheckVerdict, Overall, Settings, Span};
 use workloads::random::{Draw, Stream};
 
 use crate::run::{Backend, Finished, Prepared, RunResult, is_scripted};
 pub use corpus::Corpus;
-use corpus::{BranchPoint, Pick, Site, Visit};
+use corpus::{ForkPoint, Pick, Site, Visit};
 pub use judge::triage::origin::Origin;
 use ledger::sequences;
 use signals::{EpisodeRun, Reached};
@@ -37,20 +37,20 @@ use source::Signal;
 
 /// Share of runs that start from a fresh seed, which also draws new node options and fault kinds.
 const FRESH_SHARE: f64 = 0.7;
-/// Rarity is meaningless in an empty corpus, so the share of branches ramps up by 1/16 per run.
+/// Rarity is meaningless in an empty corpus, so the share of forks ramps up by 1/16 per run.
 const WARM_RUNS: f64 = 16.0;
-/// The share of branches that immediately inject a fault on the node that reached the chosen state.
+/// The share of forks that immediately inject a fault on the node that reached the chosen state.
 const STRIKE_SHARE: f64 = 0.9;
-/// The shares of branches that begin shortly before and shortly after the chosen state occurred.
-/// The other branches begin at the time of the state.
+/// The shares of forks that begin shortly before and shortly after the chosen state occurred.
+/// The other forks begin at the time of the state.
 const BEFORE_SHARE: f64 = 0.3;
 const AFTER_SHARE: f64 = 0.2;
-/// The range of a branch's length, in multiples of the mean fault interval plus duration. A short
-/// branch is cheap, and exposes a stuck node before later faults or snapshots repair it.
+/// The range of a fork's length, in multiples of the mean fault interval plus duration. A short
+/// fork is cheap, and exposes a stuck node before later faults or snapshots repair it.
 const SUFFIX_PACES: Range<f64> = 0.25..4.0;
-/// A branch lasts long enough for this multiple of `min_ok` operations, so that it is not vacuous.
+/// A fork lasts long enough for this multiple of `min_ok` operations, so that it is not vacuous.
 const MIN_OK_MARGIN: f64 = 4.0;
-/// A run with this many branches is not branched again.
+/// A run with this many forks is not forked again.
 const DEPTH_MAX: usize = 16;
 /// The share of random runs in a search of episodes. They have the other faults, and overlaps.
 const RANDOM_SHARE: f64 = 0.35;
@@ -60,7 +60,7 @@ const RANDOM_SHARE_OF_DEFAULT: f64 = 0.6;
 /// How a search chooses its runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Search {
-    /// Follow up on transitions, aim clients, and branch from rare states.
+    /// Follow up on transitions, aim clients, and fork from rare states.
     Guided,
     /// Disturb each operation, action and recovery of a product at each of its points.
     Episodes,
@@ -138,7 +138,7 @@ pub fn with_profile(mut scenario: Settings, profile: &[String]) -> Settings {
 #[derive(Clone, Debug)]
 pub struct Proposal {
     pub origin: Origin,
-    /// The state that it branches from.
+    /// The state that it forks from.
     pick: Option<Pick>,
 }
 
@@ -161,7 +161,7 @@ pub fn guided(scenario: &Settings, off: &[String]) -> Settings {
     Settings { heuristics: Some(changes.collect()), ..scenario.clone() }
 }
 
-/// Why a search may not change the runs of this scenario. Branches, episodes and profiles move
+/// Why a search may not change the runs of this scenario. Forks, episodes and profiles move
 /// faults and end the run early, which not every scenario allows.
 fn obstacle(prepared: &Prepared) -> Option<&'static str> {
     if !prepared.backend().is_deterministic() {
@@ -175,7 +175,7 @@ fn obstacle(prepared: &Prepared) -> Option<&'static str> {
     }
 }
 
-/// The states of a finished run. Only valid and vacuous runs contribute states, because a branch of
+/// The states of a finished run. Only valid and vacuous runs contribute states, because a fork of
 /// any other run would inherit its failure.
 pub fn reached(finished: &Finished, prepared: &Prepared) -> Option<Reached> {
     if let episodes @ Some(_) = signals::episodes(&finished.run_dir) {
@@ -228,7 +228,7 @@ impl Guide {
         }
     }
 
-    /// Proposes a run with this seed, or a branch that uses this seed after its branch point.
+    /// Proposes a run with this seed, or a fork that uses this seed after its fork point.
     pub fn propose(&mut self, seed: u64) -> Proposal {
         let mut draw = Stream::new(seed, "guide").at(0);
         if self.search != Search::Guided {
@@ -239,17 +239,17 @@ impl Guide {
         let fresh_share = FRESH_SHARE.max(1.0 - self.corpus.breadth() as f64 / WARM_RUNS);
         let picked =
             (!draw.chance(fresh_share)).then(|| self.corpus.pick(nanos(self.pace), &mut draw));
-        let Some(BranchPoint { pick, site, parent }) = picked.flatten() else {
+        let Some(ForkPoint { pick, site, parent }) = picked.flatten() else {
             return Origin::fresh(seed).into();
         };
         let name = (pick.signal == Signal::Site).then(|| SiteName::new(&pick.state));
-        let branch = self.branch(site, name, seed, &mut draw);
-        let inherited = parent.branches.into_iter().filter(|it| it.at < branch.at).map(|mut it| {
+        let fork = self.fork(site, name, seed, &mut draw);
+        let inherited = parent.branches.into_iter().filter(|it| it.at < fork.at).map(|mut it| {
             it.heal_at = None;
             it
         });
         let origin =
-            Origin { branches: inherited.chain([branch]).collect(), ..Origin::fresh(parent.seed) };
+            Origin { branches: inherited.chain([fork]).collect(), ..Origin::fresh(parent.seed) };
         Proposal { origin, pick: Some(pick) }
     }
 
@@ -269,7 +269,7 @@ impl Guide {
         }
     }
 
-    fn branch(&self, site: Site, name: Option<SiteName>, seed: u64, draw: &mut Draw) -> Branch {
+    fn fork(&self, site: Site, name: Option<SiteName>, seed: u64, draw: &mut Draw) -> Fork {
         let has_point = site.halt_after.is_some() || name.is_some();
         let offset = nanos(shortly(draw));
         let at = match draw.unit() {
@@ -281,20 +281,20 @@ impl Guide {
         let at = at.max(site.ready.saturating_add(1));
         let paces = |count: f64| Duration::from_nanos((nanos(self.pace) as f64 * count) as u64);
         let suffix = log_uniform(paces(SUFFIX_PACES.start), paces(SUFFIX_PACES.end), draw);
-        // A branch with a stall must last long enough for the stall to end and show its effect.
+        // A fork with a stall must last long enough for the stall to end and show its effect.
         let suffix = suffix.max(if name.is_some() { self.pace } else { Duration::ZERO });
         let end = at.saturating_add(nanos(suffix)).max(site.ready.saturating_add(self.shortest));
         let strikes = self.heuristics.has(Heuristic::Strikes) && draw.chance(STRIKE_SHARE);
-        let mut branch = Branch::new(Span(Duration::from_nanos(at)), seed);
-        branch.heal_at = Some(Span(Duration::from_nanos(end)));
-        branch.strike = site.node.filter(|_| strikes || has_point);
-        (branch.halt_after, branch.site) = (site.halt_after, name);
-        branch
+        let mut fork = Fork::new(Span(Duration::from_nanos(at)), seed);
+        fork.heal_at = Some(Span(Duration::from_nanos(end)));
+        fork.strike = site.node.filter(|_| strikes || has_point);
+        (fork.halt_after, fork.site) = (site.halt_after, name);
+        fork
     }
 
     /// Adds what a proposed run has [`reached`]. The guided search returns the number of new states.
     pub fn learn(&mut self, proposal: &Proposal, reached: Option<&Reached>) -> Option<u64> {
-        // A branch would repeat the seed without its situation.
+        // A fork would repeat the seed without its situation.
         if proposal.origin.situation.is_some() {
             return None;
         }
@@ -310,25 +310,25 @@ impl Guide {
             return None;
         }
 
-        let branched_at = proposal.origin.branches.last().map_or(0, |it| nanos(it.at.0));
-        // Forget the site if its branch failed, so that the same failure is not found repeatedly.
-        // Also forget it if the branch did not reach the state, which can happen on another version
+        let forked_at = proposal.origin.branches.last().map_or(0, |it| nanos(it.at.0));
+        // Forget the site if its fork failed, so that the same failure is not found repeatedly.
+        // Also forget it if the fork did not reach the state, which can happen on another version
         // of the system.
         if let Some(pick) = &proposal.pick {
-            let is_expected = pick.time < branched_at || pick.signal == Signal::CrashPoint;
+            let is_expected = pick.time < forked_at || pick.signal == Signal::CrashPoint;
             let is_missed = reached.map(|it| is_expected && !it.has(pick.signal, &pick.state));
             if is_missed != Some(false) {
                 self.corpus.forget(pick, is_missed.is_some());
             }
         }
         let Some(Reached { ready, states, .. }) = reached else { return Some(0) };
-        // A branch needs time for its own faults.
+        // A fork needs time for its own faults.
         let latest = ready.saturating_add(self.length).saturating_sub(nanos(self.pace) / 2);
         let is_shallow = proposal.origin.branches.len() < DEPTH_MAX;
-        let own = states.iter().filter(|it| it.time > branched_at).map(|it| {
+        let own = states.iter().filter(|it| it.time > forked_at).map(|it| {
             let site = Site::new(it, *ready);
-            let may_branch = is_shallow && it.time <= latest;
-            Visit { signal: it.signal, name: &it.name, site: may_branch.then_some(site) }
+            let may_fork = is_shallow && it.time <= latest;
+            Visit { signal: it.signal, name: &it.name, site: may_fork.then_some(site) }
         });
         Some(self.corpus.add(&proposal.origin, own))
     }

@@ -45,7 +45,7 @@ pub(super) struct EpisodeRun {
 pub struct Reached {
     /// When its workload began.
     pub(super) ready: u64,
-    /// For each state, its first occurrence before the run's last branch point, and its first
+    /// For each state, its first occurrence before the run's last fork point, and its first
     /// occurrence after that point.
     pub(super) states: Vec<Occurrence>,
     pub(super) episodes: Option<Box<EpisodeRun>>,
@@ -60,15 +60,15 @@ impl Reached {
 /// Keeps the first occurrences of states while faults may be injected.
 struct Collector {
     window: RangeInclusive<u64>,
-    branched_at: u64,
+    forked_at: u64,
     first: BTreeMap<StateKey, Place>,
 }
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct StateKey {
     signal: Signal,
-    /// Whether the state follows the last branch.
-    follows_branch: bool,
+    /// Whether the state follows the last fork.
+    follows_fork: bool,
     name: String,
 }
 
@@ -95,7 +95,7 @@ impl Collector {
     ) {
         if self.window.contains(&time) {
             let this = Place { time, node: node.map(|at| at as u32 + 1), halt_after: halt };
-            let key = StateKey { signal, follows_branch: time > self.branched_at, name };
+            let key = StateKey { signal, follows_fork: time > self.forked_at, name };
             let first = self.first.entry(key).or_insert(this);
             *first = this.min(*first);
         }
@@ -107,12 +107,12 @@ impl Collector {
 pub(super) fn read(run: &RunDir, verdict: &RunVerdict, heuristics: Heuristics) -> Option<Reached> {
     let manifest = Manifest::read(&run.manifest()).ok()?;
     let ready = manifest.times.ready?;
-    let branch = manifest.scenario.branch.last().copied();
+    let fork = manifest.scenario.branch.last().copied();
     let limit = ready.saturating_add(super::nanos(manifest.scenario.time_limit.0));
-    let end = branch.and_then(|it| it.heal_at).map_or(limit, |it| limit.min(super::nanos(it.0)));
+    let end = fork.and_then(|it| it.heal_at).map_or(limit, |it| limit.min(super::nanos(it.0)));
     let mut found = Collector {
         window: ready.saturating_add(1)..=end,
-        branched_at: branch.map_or(0, |it| super::nanos(it.at.0)),
+        forked_at: fork.map_or(0, |it| super::nanos(it.at.0)),
         first: BTreeMap::new(),
     };
 
@@ -198,7 +198,7 @@ fn protocol(run: &RunDir, manifest: &Manifest, times: &RunTimes, found: &mut Col
     let mut cluster = Cluster::new(manifest.nodes.iter().map(ToString::to_string).collect());
     let mut stage = 0;
     for (time, at, event) in events {
-        let now = u8::from(time >= *found.window.start()) + u8::from(time > found.branched_at);
+        let now = u8::from(time >= *found.window.start()) + u8::from(time > found.forked_at);
         if std::mem::replace(&mut stage, now) != now {
             cluster.report_again();
         }

@@ -19,7 +19,7 @@ pub enum Signal {
 }
 
 impl Signal {
-    /// Its relative share of the branches.
+    /// Its relative share of the forks.
     pub(super) fn weight(self) -> f64 {
         match self {
             Signal::Site => 12.0,

@@ -44,7 +44,7 @@ fn branches_begin_around_a_rare_state_and_fresh_seeds_go_on() {
     assert_eq!(guide().propose(5).origin, Origin::fresh(5));
     let all = branches(&mut trained(state("rare", 2_000)), 1_000..1_060);
     assert!((15..55).contains(&all.len()), "{}", all.len());
-    let rare: Vec<Branch> =
+    let rare: Vec<Fork> =
         all.iter().filter(|it| it.origin.seed == 7).map(|it| it.origin.branches[0]).collect();
     assert!(rare.len() * 10 > all.len() * 8, "{} of {}", rare.len(), all.len());
     assert!(rare.iter().all(|it| nanos(it.at.0).abs_diff(2_000 * MS) <= 50 * MS));

@@ -45,7 +45,7 @@ impl Trials {
                 // Shrinking has selected the scenario with the seeds just above its own.
                 let seed =
                     Some(scenario.seed.unwrap_or_default().wrapping_add(u64::from(offset) << 16));
-                ((), Settings { seed, ..scenario.clone().unbranched() })
+                ((), Settings { seed, ..scenario.clone().unforked() })
             };
             let is_real = scenario.mode != Mode::Lockstep;
             let length = if is_real { scenario.time_limit.0 + OVERHEAD } else { Duration::ZERO };
@@ -71,7 +71,7 @@ impl Trials {
         let real_time = scenario.bug.is_empty().then(|| {
             let in_mode = |mode| {
                 let Settings { disk, date, .. } = Settings::of_mode(mode);
-                let real = Settings { mode, disk, date, ..scenario.clone().unbranched() };
+                let real = Settings { mode, disk, date, ..scenario.clone().unforked() };
                 launcher
                     .prepared
                     .for_scenario(real.clone())

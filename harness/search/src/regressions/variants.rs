@@ -1,6 +1,6 @@
 //! Variations of a failing run, to measure how often a possibly changed system still fails.
 //!
-//! A small change often leaves a lockstep run identical up to the failure, and branches with other
+//! A small change often leaves a lockstep run identical up to the failure, and forks with other
 //! timing test that state. After a larger change the run takes another path from the start. For
 //! that case the recorded faults are repeated under other seeds, aimed at the same roles.
 
@@ -20,7 +20,7 @@ use judge::triage::known::Known;
 use judge::triage::recurrence::{Measurement, Presence, Recurrence};
 use judge::triage::statistics::Rate;
 use judge::triage::trial::{Role, Runs, Trial, Wanted};
-use results::scenario::{Branch, Mark, Mode};
+use results::scenario::{Fork, Mark, Mode};
 use results::script::{SCRIPT_IDS, ScriptedFault};
 use results::{Error, RunDir, RunVerdict, Settings, Span, exit_code};
 use serde::Serialize;
@@ -38,8 +38,9 @@ use crate::run::RunResult;
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
     Unchanged,
-    /// A branch before the finding, with the same fault schedule.
-    Branch,
+    /// A fork before the finding, with the same fault schedule.
+    #[serde(rename = "branch")]
+    Fork,
     /// The recorded faults under another seed.
     OtherSeed,
 }
@@ -48,11 +49,11 @@ pub enum Kind {
 pub struct Variations {
     base: Settings,
     with_roles: Settings,
-    /// Branches begin before this time of the run, in ns.
+    /// Forks begin before this time of the run, in ns.
     horizon: u64,
-    /// The number of variations before the first branch. Branches share their start, so they are no
+    /// The number of variations before the first fork. Forks share their start, so they are no
     /// independent evidence that a failure is gone.
-    pub unbranched: u32,
+    pub unforked: u32,
     /// Whether they repeat a regression test's script, which each must follow.
     is_test: bool,
 }
@@ -74,16 +75,16 @@ impl Variations {
         }
         let with_roles = Settings { faults: vec!["none".into()], fault, ..base.clone() };
         let horizon = found_at.into_iter().chain(times.healed_at).min().or(times.end).unwrap_or(0);
-        let (base, with_roles) = (base.clone(), with_roles.unbranched());
-        Ok(Variations { base, with_roles, horizon, unbranched: 0, is_test: false })
+        let (base, with_roles) = (base.clone(), with_roles.unforked());
+        Ok(Variations { base, with_roles, horizon, unforked: 0, is_test: false })
     }
 
     /// A regression test under other seeds, as `shrink` measures it. In real time the seed stays.
     pub fn of_test(test: &Settings) -> Variations {
         // With this mark, the judge checks that each scripted fault took effect.
         let base = Settings { mark: Some(Mark::MustStayFixed), ..test.clone() };
-        let with_roles = base.clone().unbranched();
-        Variations { base, with_roles, horizon: 0, unbranched: u32::MAX, is_test: true }
+        let with_roles = base.clone().unforked();
+        Variations { base, with_roles, horizon: 0, unforked: u32::MAX, is_test: true }
     }
 
     /// The variation with this number. Number 0 is the scenario itself.
@@ -93,11 +94,11 @@ impl Variations {
         let is_lockstep = self.base.mode == Mode::Lockstep;
         if number == 0 || self.is_test && !is_lockstep {
             Variation { kind: Kind::Unchanged, scenario: self.base.clone() }
-        } else if is_lockstep && number >= self.unbranched && number % 2 == 1 {
+        } else if is_lockstep && number >= self.unforked && number % 2 == 1 {
             let at = Duration::from_micros(draw.below(self.horizon / 1_000 + 1));
-            let mut branch = Branch::new(Span(at), seed);
-            branch.keep_faults = true;
-            Variation { kind: Kind::Branch, scenario: self.base.branched(branch) }
+            let mut fork = Fork::new(Span(at), seed);
+            fork.keep_faults = true;
+            Variation { kind: Kind::Fork, scenario: self.base.forked(fork) }
         } else {
             let scenario = Settings { seed: Some(seed), ..self.with_roles.clone() };
             Variation { kind: Kind::OtherSeed, scenario }
@@ -133,7 +134,7 @@ impl Variations {
                 RunResult::Judged(verdict) => {
                     let role = match kind {
                         _ if number == 0 => Role::OwnSeed,
-                        Kind::Branch => Role::Biased,
+                        Kind::Fork => Role::Biased,
                         Kind::Unchanged | Kind::OtherSeed => Role::Independent,
                     };
                     let run = Judged { verdict, dir: Some(&finished.run_dir), seed };
@@ -360,7 +361,7 @@ impl VariationResults {
     }
 
     /// The exit code without a recorded failure. It is 0 only without violations and harness
-    /// failures, and if most of the `wanted` runs were decided, not all of them branches.
+    /// failures, and if most of the `wanted` runs were decided, not all of them forks.
     pub fn exit_code(&self, wanted: u32) -> u8 {
         let is_varied = self.undecided == 0 || self.by_kind.contains_key(&Kind::OtherSeed);
         self.exit_code_for(match self.all.failed + self.other_violations {
@@ -382,7 +383,7 @@ mod tests {
     fn branches_alone_do_not_show_that_a_failure_is_gone() {
         let mut results = VariationResults::default();
         for (kind, it) in
-            [(Kind::Unchanged, Valid), (Kind::Branch, Valid), (Kind::OtherSeed, Unknown)]
+            [(Kind::Unchanged, Valid), (Kind::Fork, Valid), (Kind::OtherSeed, Unknown)]
         {
             let verdict = RunVerdict::new("x", vec![Check::new("a", it, "")], vec![]);
             results.add(

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use cluster::system::System;
 use cluster::system::api::{self, Api, FENCE, SETUP};
-use engine::coordinator::RoundsPlan;
+use engine::coordinator::BurstsPlan;
 use results::Settings;
 use workloads::random::Stream;
 
@@ -93,11 +93,11 @@ impl ApiWorkload {
         scenario: &Settings,
         system: &System,
         recovery_limit: Duration,
-    ) -> RoundsPlan {
+    ) -> BurstsPlan {
         let interval =
             scenario.rate.map(|it| Duration::try_from_secs_f64(1.0 / it).unwrap_or(Duration::MAX));
         let period = scenario.fault_interval.0.saturating_add(scenario.fault_duration.0);
-        RoundsPlan {
+        BurstsPlan {
             api: self.of_seed(seed),
             interval: interval.unwrap_or_default(),
             fault_period: cluster::nemesis::are_requested(scenario).then_some(period),

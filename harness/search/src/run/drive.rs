@@ -160,7 +160,7 @@ impl Prepared {
             peers: self.peers(),
             disk_model: self.scenario.disk_model.unwrap_or_default(),
             draws: self.scenario.draws,
-            branches: self.scenario.branch.clone(),
+            forks: self.scenario.branch.clone(),
             can_halt: self.can_halt(),
             transcript: repeatable.transcript.take(),
             stops: self.stops.clone(),

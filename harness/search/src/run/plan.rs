@@ -42,7 +42,7 @@ impl Prepared {
             probe: scenario.topology.and_then(|it| maelstrom::topology_request(it, &clients.nodes)),
             workload,
             commands: system.commands.as_ref().map(|it| Selection::draw(it, seed)),
-            rounds: self
+            bursts: self
                 .workloads
                 .api()
                 .map(|it| it.plan(seed, scenario, system, self.recovery_limit())),

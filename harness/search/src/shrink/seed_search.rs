@@ -211,7 +211,7 @@ fn templates(
         mark: None,
         ..failed.clone()
     }
-    .unbranched();
+    .unforked();
 
     let lowered = lowered(options, &base.options);
     let of = |length: Duration, nodes: u32, options: &Values| Settings {
@@ -292,7 +292,7 @@ pub fn pin(
         options: with_steady_timeouts(&best.options, options),
         ..best.clone()
     };
-    let candidates: Vec<Settings> = (0..PIN_SEEDS).map(pinned).map(Settings::unbranched).collect();
+    let candidates: Vec<Settings> = (0..PIN_SEEDS).map(pinned).map(Settings::unforked).collect();
     let at = shrinker.first_failing(&candidates)?;
     candidates.into_iter().nth(at)
 }
@@ -320,7 +320,7 @@ pub fn unpin(shrinker: &Shrinker<'_>, best: Settings, recovery_limit: Span) -> S
         Settings {
             draws: defaults.draws,
             seed: Some(seed.wrapping_add(offset)),
-            ..unpinned.unbranched()
+            ..unpinned.unforked()
         }
     };
     let candidates = match best.draws == defaults.draws {

@@ -89,7 +89,7 @@ impl Criteria {
         if self.undecided_max > 0.0 { tally.ineffective_runs() } else { 0 }
     }
 
-    /// The number of vacuous branches, episodes and situations that are exempt from `--max-undecided`.
+    /// The number of vacuous forks, episodes and situations that are exempt from `--max-undecided`.
     pub fn searched_runs(tally: &Tally) -> u64 {
         tally.vacuous_branches.min((UNTESTED_MAX * tally.counts.runs as f64) as u64)
     }

@@ -8,7 +8,7 @@
 //!            known.toml          the known failures that accept this soak
 //!            coverage.json.zst, coverage.lcov, coverage.html    the functions reached
 //!            cells/<n>.toml      the scenario of each combination
-//!            branches/<run>.toml the scenario of each branch that a report names
+//!            branches/<run>.toml the scenario of each fork that a report names
 //!            corpus/<key>.json   the guided search's saved states for a cell, or its ledger
 //!            sequences/<key>.json the ledger of the default search of a product
 //!            failures/<checks>/  the first run of each signature

@@ -97,16 +97,16 @@ pub struct Tally {
     pub experiments: BTreeMap<u64, Experiment>,
     /// The number of new states in each second of Unix time; `None` outside the guided search.
     pub discoveries: Option<BTreeMap<u64, u64>>,
-    /// Runs that were branches.
+    /// Runs that were forks.
     pub branches: u64,
     /// The runs that took each situation.
     pub situations: BTreeMap<String, u64>,
-    /// Branches, episodes and situations that were undecided only because they were vacuous. The search
+    /// Forks, episodes and situations that were undecided only because they were vacuous. The search
     /// chose their length and their faults, so they do not count against the scenario.
     pub vacuous_branches: u64,
     /// `None` if no record has a CPU time.
     pub cpu_ms: Option<u64>,
-    /// The origins of failed branches by run number, which their reruns need.
+    /// The origins of failed forks by run number, which their reruns need.
     pub failed_branches: BTreeMap<u64, Origin>,
 }
 
@@ -217,7 +217,7 @@ impl Tally {
         }
 
         let source = match record.is_steered || record.origin.is_some() {
-            _ if !record.omitted.is_empty() => Source::Damped,
+            _ if !record.omitted.is_empty() => Source::Suppressed,
             true => Source::Steered,
             false => Source::Random,
         };

@@ -44,8 +44,7 @@ pub fn settle(job: &Job<'_>, base: &str) -> anyhow::Result<Conclusion> {
         job.frontend
             .step("its seed does not fail here: looking for one under which the builds differ");
         let seeds = job.seeds.clone().take_while(|_| !job.is_over(job.budget() / 2));
-        let scenarios =
-            seeds.map(|it| Settings { seed: Some(it), ..scenario.clone().unbranched() });
+        let scenarios = seeds.map(|it| Settings { seed: Some(it), ..scenario.clone().unforked() });
         scenarios
             .filter_map(|it| builds.run(&it))
             .find(|it| it.pair.suspects().iter().any(is_wanted))

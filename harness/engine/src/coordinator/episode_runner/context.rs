@@ -33,8 +33,8 @@ impl Cluster<'_> {
         match &*self.workload {
             Workload::Operations => kinds.map(|it| (*it).to_owned()).collect(),
             Workload::Commands(commands) => commands.startable(),
-            Workload::Rounds(rounds) => {
-                rounds.plan.api.groups().into_iter().map(str::to_owned).collect()
+            Workload::Bursts(bursts) => {
+                bursts.plan.api.groups().into_iter().map(str::to_owned).collect()
             }
         }
     }
@@ -44,7 +44,7 @@ impl Cluster<'_> {
         match &*self.workload {
             Workload::Operations => self.clients.pending(),
             Workload::Commands(commands) => commands.pending(),
-            Workload::Rounds(rounds) => rounds.is_busy(self.now).into(),
+            Workload::Bursts(bursts) => bursts.is_busy(self.now).into(),
         }
     }
 
@@ -56,8 +56,8 @@ impl Cluster<'_> {
                 commands.direct(self.now, None, self.out);
                 return;
             }
-            // Rounds read the state by themselves.
-            Workload::Rounds(_) => return,
+            // Bursts read the state by themselves.
+            Workload::Bursts(_) => return,
         }
 
         let next = |workload: &mut Generators, client| {
@@ -73,8 +73,8 @@ impl Cluster<'_> {
     /// Invokes an operation of this kind on the object of `near`, or one that prepares it.
     pub fn send(&mut self, kind: &str, node: &NodeId, near: Option<&Operation>) -> Option<Drawn> {
         let operation = Operation { f: "", key: None, value: kind.into() };
-        if let Workload::Rounds(rounds) = self.workload {
-            rounds.request(self.now, kind, false);
+        if let Workload::Bursts(bursts) = self.workload {
+            bursts.request(self.now, kind, false);
             return Some(Drawn::wanted(operation));
         }
         if let Workload::Commands(commands) = self.workload {
@@ -97,7 +97,7 @@ impl Cluster<'_> {
     /// Whether the nodes' states are being compared.
     pub fn is_comparing(&self) -> bool {
         self.versioned.as_ref().is_some_and(|it| it.is_requested)
-            || matches!(&*self.workload, Workload::Rounds(it) if it.is_busy(self.now))
+            || matches!(&*self.workload, Workload::Bursts(it) if it.is_busy(self.now))
     }
 
     pub fn leader(&self) -> Option<NodeId> {

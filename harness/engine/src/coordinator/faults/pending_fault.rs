@@ -24,7 +24,7 @@ use serde_json::{Map, Value as Json};
 use crate::coordinator::event::{Nanos, nanos};
 
 /// The first id for faults outside the schedule: follow-ups (`nemesis::follow_up`) and the faults
-/// of a branch's `strike`. All drawn and scripted ids are lower.
+/// of a fork's `strike`. All drawn and scripted ids are lower.
 const FOLLOW_UP_IDS: u32 = 1_000_000_000;
 
 /// A fault that has not been injected yet.
@@ -612,7 +612,7 @@ mod tests {
             PendingFault { is_scripted: false, ..fault }
         };
         let mut queue = FaultQueue::new([], std::iter::empty());
-        // The run branches at 15 ms, within the second follow-up's slot.
+        // The run forks at 15 ms, within the second follow-up's slot.
         queue.follow_up(15 * MS, [waiting(0), waiting(10), waiting(20)].into_iter());
         for now in [15, 20] {
             assert_eq!(queue.next_wakeup(), Some(now * MS));

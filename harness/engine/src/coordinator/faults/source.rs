@@ -2,7 +2,7 @@
 //!
 //! The schedules come from `cluster::nemesis`. This module picks the one that the run's plan asks
 //! for, and applies heuristics such as `slow-syncs` to it. It also supplies the faults of a
-//! *branch*: a run that repeats another up to some time, and continues with a new seed.
+//! *fork*: a run that repeats another up to some time, and continues with a new seed.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use cluster::nemesis::schedule::swarm::{Swarm, focus};
 use cluster::nemesis::schedule::{Due, Pace, follow, schedule};
 use cluster::nemesis::{FaultKind, HALT_KEYS};
 use protocol::NodeId;
-use results::scenario::Branch;
+use results::scenario::Fork;
 use workloads::random::Stream;
 
 use super::recovery_wait::CALM_SHARE;
@@ -25,7 +25,7 @@ use crate::coordinator::event::{Nanos, nanos};
 use crate::coordinator::faults::pending_fault::PendingFault;
 use crate::coordinator::{FaultPlan, Schedule};
 
-/// The part of the plan that a run focuses on. It stays the same when a run branches.
+/// The part of the plan that a run focuses on. It stays the same when a run forks.
 pub(super) struct Source {
     pub kinds: Vec<&'static FaultKind>,
     /// The moments that independent faults wait for.
@@ -114,12 +114,12 @@ impl Source {
             .map(move |due| PendingFault::drawn(due, &kinds))
     }
 
-    /// The faults for the node that a branch's `strike` selects, each with its delay.
-    pub fn strikes(&self, branch: Branch, node: &NodeId) -> Vec<(Nanos, PendingFault)> {
+    /// The faults for the node that a fork's `strike` selects, each with its delay.
+    pub fn strikes(&self, fork: Fork, node: &NodeId) -> Vec<(Nanos, PendingFault)> {
         let kinds = &self.pool.kinds;
-        let mut volley = follow_up::volley(branch.seed, &self.pool, self.pace);
+        let mut volley = follow_up::volley(fork.seed, &self.pool, self.pace);
         let kill = kinds.iter().position(|kind| kind.name == "kill-one");
-        if branch.halt_after.is_some() {
+        if fork.halt_after.is_some() {
             // Inject only a kill: another fault could keep the node from reaching its crash point.
             let lasts = self.pace.duration;
             volley = Vec::from_iter(volley.first().zip(kill).map(|(due, kind)| Due {
@@ -130,7 +130,7 @@ impl Source {
         }
         let strike = |due: Due| {
             let mut fault = PendingFault::drawn(due, kinds);
-            fault.params.extend(branch.halt_after.map(|it| (HALT_KEYS[0].to_owned(), it.into())));
+            fault.params.extend(fork.halt_after.map(|it| (HALT_KEYS[0].to_owned(), it.into())));
             fault.actor = Some(node.clone());
             (nanos(due.at), fault)
         };

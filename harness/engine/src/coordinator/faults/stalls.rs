@@ -62,7 +62,7 @@ impl Traps {
         self.armed.clear();
     }
 
-    /// For a branch: replaces the stalls that wait for any new site with one stall at this site.
+    /// For a fork: replaces the stalls that wait for any new site with one stall at this site.
     pub(super) fn strike(&mut self, now: Nanos, seed: u64, watch: SiteWatch) {
         let (at, Some(stalls)) = (self.elapsed(now), &self.stalls) else { return };
         let is_counted = |it: &Trap| matches!(it.watch, SiteWatch::Counted { .. });

@@ -43,10 +43,10 @@ impl Coordinator {
         self.clients.pending() > 0 || detector.retry_at().is_some()
     }
 
-    /// Ends the rounds, so that a retried command cannot change their results.
-    pub(crate) fn close_rounds(&mut self, out: &mut Vec<Action>) {
-        if let Some(mut rounds) = self.workload.take_rounds() {
-            let results = rounds.results();
+    /// Ends the bursts, so that a retried command cannot change their results.
+    pub(crate) fn close_bursts(&mut self, out: &mut Vec<Action>) {
+        if let Some(mut bursts) = self.workload.take_bursts() {
+            let results = bursts.results();
             self.seems_stuck |=
                 matches!(results.end, Some(FinalState::Lagging { .. } | FinalState::Unread(_)));
             out.push(Action::Note(Note::States(results.into())));

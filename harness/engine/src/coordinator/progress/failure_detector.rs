@@ -120,7 +120,7 @@ impl FailureDetector {
             ids: plan.nodes.clone(),
             nodes: plan.nodes.iter().map(|_| NodeState::default()).collect(),
             blocking: plan.recovery.blocking.clone(),
-            is_api: plan.rounds.is_some(),
+            is_api: plan.bursts.is_some(),
             is_virtual: plan.is_deterministic,
             grace: Grace {
                 running: if plan.is_deterministic { PROBE_AFTER } else { REAL_TIME_PROBE_AFTER },

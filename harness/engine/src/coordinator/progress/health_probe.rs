@@ -27,7 +27,7 @@ pub struct HealthProbe {
 
 impl HealthProbe {
     pub fn new(plan: &Plan) -> Option<HealthProbe> {
-        let commands = plan.rounds.as_ref().map(|it| vec![it.api.fence.read.clone()]);
+        let commands = plan.bursts.as_ref().map(|it| vec![it.api.fence.read.clone()]);
         plan.has_health_probe().then(|| HealthProbe {
             reader: Reader::new(plan.senders() - 1),
             request: commands.map(|commands| Request::Send { commands, fence: None }.into()),

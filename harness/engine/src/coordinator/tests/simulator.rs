@@ -170,7 +170,7 @@ pub fn plan(seed: u64, length_s: u64, rate: Option<f64>) -> Plan {
         latency: None,
         probe: None,
         commands: None,
-        rounds: None,
+        bursts: None,
         faults: FaultPlan {
             kinds,
             moments: nemesis::schedule::moments::of_family("raft"),

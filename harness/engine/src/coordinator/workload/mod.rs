@@ -22,7 +22,7 @@ pub(crate) mod unclear;
 
 use std::mem;
 
-use super::compare::rounds::{Goal, Rounds};
+use super::compare::bursts::{Bursts, Goal};
 use super::event::{Action, Nanos};
 use super::plan::Plan;
 use clients::Clients;
@@ -37,15 +37,15 @@ pub enum Workload {
     Commands(Box<Scheduler>),
     /// The workload `api`: [`Clients`] invoke bursts of commands, and the nodes' states are compared
     /// after each.
-    Rounds(Box<Rounds>),
+    Bursts(Box<Bursts>),
 }
 
 impl Workload {
     pub fn new(plan: &Plan) -> Workload {
         if let Some(commands) = Scheduler::new(plan) {
             Workload::Commands(Box::new(commands))
-        } else if let Some(rounds) = Rounds::new(plan) {
-            Workload::Rounds(Box::new(rounds))
+        } else if let Some(bursts) = Bursts::new(plan) {
+            Workload::Bursts(Box::new(bursts))
         } else {
             Workload::Operations
         }
@@ -55,7 +55,7 @@ impl Workload {
         match self {
             Workload::Operations => {}
             Workload::Commands(commands) => commands.reseed(seed),
-            Workload::Rounds(rounds) => rounds.reseed(seed),
+            Workload::Bursts(bursts) => bursts.reseed(seed),
         }
     }
 
@@ -64,7 +64,7 @@ impl Workload {
         match self {
             Workload::Operations => return false,
             Workload::Commands(commands) => commands.prepare(now, has_status),
-            Workload::Rounds(rounds) => rounds.pursue(now, Some(Goal::Prepare)),
+            Workload::Bursts(bursts) => bursts.pursue(now, Some(Goal::Prepare)),
         }
         true
     }
@@ -80,37 +80,37 @@ impl Workload {
                 commands.drive(now, has_episodes);
                 clients.is_directed = has_episodes;
             }
-            Workload::Rounds(rounds) => {
+            Workload::Bursts(bursts) => {
                 clients.begin(now);
                 clients.is_directed = true;
-                rounds.pursue(now, Some(Goal::Work));
+                bursts.pursue(now, Some(Goal::Work));
             }
         }
     }
 
-    /// Sets the goal of the rounds. The other workloads have none.
+    /// Sets the goal of the bursts. The other workloads have none.
     pub fn pursue(&mut self, now: Nanos, goal: Option<Goal>) {
-        if let Workload::Rounds(rounds) = self {
-            rounds.pursue(now, goal);
+        if let Workload::Bursts(bursts) = self {
+            bursts.pursue(now, goal);
         }
     }
 
     pub fn has_goal(&self) -> bool {
-        matches!(self, Workload::Rounds(rounds) if rounds.goal.is_some())
+        matches!(self, Workload::Bursts(bursts) if bursts.goal.is_some())
     }
 
     /// Whether no test command runs or is due. [`Clients::is_idle`] says the same of operations.
     pub fn are_commands_idle(&self, now: Nanos) -> bool {
         match self {
             Workload::Commands(commands) => commands.is_idle(now),
-            Workload::Operations | Workload::Rounds(_) => true,
+            Workload::Operations | Workload::Bursts(_) => true,
         }
     }
 
-    /// Shows the rounds the coordinator's latest actions.
+    /// Shows the bursts the coordinator's latest actions.
     pub fn follow(&mut self, now: Nanos, actions: &[Action]) {
-        if let Workload::Rounds(rounds) = self {
-            rounds.follow(now, actions);
+        if let Workload::Bursts(bursts) = self {
+            bursts.follow(now, actions);
         }
     }
 
@@ -119,8 +119,8 @@ impl Workload {
         match self {
             Workload::Operations => clients.next_wakeup(),
             Workload::Commands(commands) => commands.next_wakeup(now),
-            Workload::Rounds(rounds) => {
-                [clients.next_wakeup(), rounds.next_wakeup(now)].into_iter().flatten().min()
+            Workload::Bursts(bursts) => {
+                [clients.next_wakeup(), bursts.next_wakeup(now)].into_iter().flatten().min()
             }
         }
     }
@@ -128,14 +128,14 @@ impl Workload {
     pub fn totals(&self, clients: &Clients) -> Totals {
         match self {
             Workload::Commands(commands) => commands.totals,
-            Workload::Operations | Workload::Rounds(_) => clients.totals(),
+            Workload::Operations | Workload::Bursts(_) => clients.totals(),
         }
     }
 
-    /// Ends the rounds, if there are any. Commands that are retried afterwards are plain operations.
-    pub fn take_rounds(&mut self) -> Option<Box<Rounds>> {
+    /// Ends the bursts, if there are any. Commands that are retried afterwards are plain operations.
+    pub fn take_bursts(&mut self) -> Option<Box<Bursts>> {
         match mem::replace(self, Workload::Operations) {
-            Workload::Rounds(rounds) => Some(rounds),
+            Workload::Bursts(bursts) => Some(bursts),
             other => {
                 *self = other;
                 None
@@ -147,7 +147,7 @@ impl Workload {
         matches!(self, Workload::Commands(_))
     }
 
-    pub fn is_rounds(&self) -> bool {
-        matches!(self, Workload::Rounds(_))
+    pub fn is_bursts(&self) -> bool {
+        matches!(self, Workload::Bursts(_))
     }
 }

@@ -221,11 +221,11 @@ pub(super) trait Driver {
         while self.sim().is_running() {
             match self.sim().timers.pop_expired(now) {
                 Some(Timer::Event(event)) => self.dispatch(event),
-                Some(Timer::Branch(branch)) => {
-                    if !branch.has_point() {
-                        self.reseed(branch.seed);
+                Some(Timer::Fork(fork)) => {
+                    if !fork.has_point() {
+                        self.reseed(fork.seed);
                     }
-                    self.sim().coordinator.branch(now, branch);
+                    self.sim().coordinator.fork(now, fork);
                     self.dispatch(Event::Wakeup);
                 }
                 Some(Timer::Driver(timer)) => self.on_timer(timer),

@@ -20,7 +20,7 @@ use results::assertions::{client_sdk_files, library_file, sdk_files};
 use results::fault_log::FaultEvent;
 use results::fault_log::FaultEvidence;
 use results::power_loss::{DiskModel, PowerLoss};
-use results::scenario::{Branch, Draws};
+use results::scenario::{Draws, Fork};
 use results::suppressed_output::SuppressedOutput;
 use tokio::sync::mpsc;
 
@@ -55,7 +55,7 @@ pub struct LockstepSetup {
     /// How random latencies, losses and sync times are keyed.
     pub draws: Draws,
     /// Changes of seed during the run.
-    pub branches: Vec<Branch>,
+    pub forks: Vec<Fork>,
     /// Whether nodes can be killed between two effects of a step.
     pub can_halt: bool,
     /// The transcript to record, or to compare with.
@@ -111,7 +111,7 @@ pub struct Driven {
 /// timer.
 pub(super) enum Timer<T> {
     Event(Event),
-    Branch(Branch),
+    Fork(Fork),
     Driver(T),
 }
 
@@ -174,8 +174,8 @@ impl<T> Sim<T> {
         let scratch = scratch.map_err(DriveError::Scratch)?;
         let Launcher { observe, run_dir, nodes, .. } = &setup.launcher;
         let mut timers = TimerQueue::new();
-        for branch in setup.branches {
-            timers.insert(nanos(branch.at.0), Timer::Branch(branch));
+        for fork in setup.forks {
+            timers.insert(nanos(fork.at.0), Timer::Fork(fork));
         }
         Ok(Sim {
             observer: observe.as_ref().map(|it| Observer::start(it, run_dir, nodes)).transpose()?,

@@ -31,7 +31,7 @@ enum Scope {
 /// so they skip the fine-grained passes, and begin with those that remove the most.
 const PASSES: &[(Scope, Pass)] = &[
     (Scope::Deterministic, episodes::remove_episodes),
-    (Scope::Deterministic, remove_branches),
+    (Scope::Deterministic, remove_forks),
     (Scope::Traced, faults::remove_all_faults),
     (Scope::Traced, nodes::keep_one_node),
     (Scope::Traced, faults::remove_fault_kinds),
@@ -97,17 +97,17 @@ pub fn reduce(shrinker: &Shrinker<'_>, mut best: Settings) -> Settings {
     if is_deterministic { time::trim_end(shrinker, best) } else { best }
 }
 
-/// The scenario with this seed. Changing the seed also removes the scenario's branches, because
+/// The scenario with this seed. Changing the seed also removes the scenario's forks, because
 /// their seeds would override it.
 pub fn reseeded(scenario: &Settings, seed: Option<u64>) -> Settings {
     match seed == scenario.seed {
         true => scenario.clone(),
-        false => Settings { seed, ..scenario.clone().unbranched() },
+        false => Settings { seed, ..scenario.clone().unforked() },
     }
 }
 
-fn remove_branches(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
-    let candidate = best.clone().unbranched();
+fn remove_forks(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
+    let candidate = best.clone().unforked();
     shrinker.improve(best, vec![candidate])
 }
 

@@ -27,7 +27,7 @@ pub fn remove_nodes(shrinker: &Shrinker<'_>, best: Settings) -> Settings {
         return best;
     }
     let candidates = if shrinker.oracle.is_deterministic() {
-        let (seed, smallest) = (best.seed.unwrap_or(0), resized(&best, NODES_MIN).unbranched());
+        let (seed, smallest) = (best.seed.unwrap_or(0), resized(&best, NODES_MIN).unforked());
         let count =
             if shrinker.oracle.is_traced() { TRACED_SEEDS_PER_SIZE } else { SEEDS_PER_SIZE };
         let seeds = (0..count).map(|offset| Some(seed.wrapping_add(offset)));

@@ -469,16 +469,16 @@ pub fn frequency(group: &GroupSummary) -> String {
     let omitted =
         group.omitted.iter().map(|(fault, runs)| format!("; {runs} runs left out {fault}"));
     let FailureRate { failed, runs: all } = group.unsteered;
-    let damping = match String::from_iter(omitted) {
+    let suppression = match String::from_iter(omitted) {
         omitted if omitted.is_empty() => omitted,
         omitted => format!("{omitted} to avoid it, and {failed} of {all} plain random runs had it"),
     };
     if !group.rates.is_empty() {
-        return format!("{} {runs}: {}{damping}", group.count, of_builds(&group.rates));
+        return format!("{} {runs}: {}{suppression}", group.count, of_builds(&group.rates));
     }
 
     format!(
-        "{} {runs}: {} (95 % confidence interval: {} to {}){damping}",
+        "{} {runs}: {} (95 % confidence interval: {} to {}){suppression}",
         group.count,
         percent(group.rate),
         percent(low),

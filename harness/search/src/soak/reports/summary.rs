@@ -77,7 +77,7 @@ pub struct Summary {
     pub cpu_ms: Option<u64>,
     pub violations: u64,
     pub undecided: u64,
-    /// The undecided runs that are vacuous branches, episodes or situations, and exempt from `undecided_max`.
+    /// The undecided runs that are vacuous forks, episodes or situations, and exempt from `undecided_max`.
     pub vacuous_branches: u64,
     /// Runs that are undecided only because a fault group had no effect, although it took effect in
     /// most runs of their cell. They are exempt from `undecided_max`.
@@ -196,13 +196,13 @@ pub struct Example {
     /// If it is an experiment, the seed and the scenario are those of the run that it repeats.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub experiment: Option<Experiment>,
-    /// For a branch: the scenario file that reproduces it, relative to the soak's directory.
+    /// For a fork: the scenario file that reproduces it, relative to the soak's directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scenario: Option<PathBuf>,
     /// The content of that file.
     #[serde(skip)]
     pub branch: Option<Settings>,
-    /// The seed as reports show it. For a branch it also names the scenario file.
+    /// The seed as reports show it. For a fork it also names the scenario file.
     #[serde(skip)]
     pub seed_text: String,
 }

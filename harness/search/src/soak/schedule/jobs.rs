@@ -253,7 +253,7 @@ fn record_of(finished: &Finished, place: Place, origin: &Origin, limits: Thresho
         && downtime::is_cut_short(&finished.run_dir);
 
     let syscalls = finished.stats.map(|it| it.syscalls).filter(|it| *it > 0 && !record.cut_short);
-    let is_dense = origin.stage.is_some_and(|it| it != judge::triage::origin::Stage::Recoveries);
+    let is_dense = origin.stage.is_some_and(|it| it != judge::triage::origin::RunKind::Recoveries);
     let has_episodes = !origin.episodes.is_empty();
     let is_ordinary = !is_dense && origin.situation.is_none();
     record.work = syscalls.filter(|_| is_ordinary).map(|syscalls| Work { syscalls, has_episodes });

@@ -3,7 +3,6 @@
 //! `strategy` has the loop. The other modules each supply one kind of run, or one limit on runs.
 
 pub(crate) mod attributions;
-pub(crate) mod damping;
 pub(crate) mod downtime;
 pub(crate) mod experiments;
 pub(crate) mod features;
@@ -15,4 +14,5 @@ pub(crate) mod retries;
 pub(crate) mod shrinker;
 pub(crate) mod stages;
 pub(crate) mod strategy;
+pub(crate) mod suppression;
 pub(crate) mod work_limit;

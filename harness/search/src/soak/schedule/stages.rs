@@ -4,11 +4,11 @@
 //! a high rate of commands and no faults, come first. Restarts and operator actions follow, and
 //! then all faults. The earlier stages keep a share of the later runs.
 //!
-//! A command template that seems to cause a frequent failure is omitted from most runs (*damped*),
+//! A command template that seems to cause a frequent failure is omitted from most runs (*suppressed*),
 //! so that this failure does not hide others.
 
 use cluster::system::api::Api;
-use judge::triage::origin::Stage;
+use judge::triage::origin::RunKind;
 use workloads::random::Stream;
 
 use crate::run::Prepared;
@@ -18,31 +18,36 @@ use crate::soak::tally::Tally;
 /// The length of each of the first two stages is this many runs for each group, and two more.
 const RUNS_PER_GROUP: u64 = 2;
 /// The stages of later runs. `None` has all faults.
-const MIX: [Option<Stage>; 5] =
-    [Some(Stage::Dense), Some(Stage::Dense), Some(Stage::Dense), Some(Stage::Recoveries), None];
+const MIX: [Option<RunKind>; 5] = [
+    Some(RunKind::Dense),
+    Some(RunKind::Dense),
+    Some(RunKind::Dense),
+    Some(RunKind::Recoveries),
+    None,
+];
 /// Dense runs soon stop finding anything new, so after this many lengths of a stage they give way.
 const LATE: u64 = 10;
-const LATE_MIX: [Option<Stage>; 5] =
-    [Some(Stage::Dense), Some(Stage::Recoveries), None, None, None];
-/// A failure is damped once this many runs have it, in this share of the runs.
+const LATE_MIX: [Option<RunKind>; 5] =
+    [Some(RunKind::Dense), Some(RunKind::Recoveries), None, None, None];
+/// A failure is suppressed once this many runs have it, in this share of the runs.
 const FAILURES_MIN: u64 = 3;
-const DAMPED_SHARE: f64 = 0.75;
+const SUPPRESSED_SHARE: f64 = 0.75;
 /// The share of runs that may still draw a group that never succeeds.
 const RETRY_SHARE: f64 = 0.05;
 
 /// The stage of a cell's run with this index. Faults that the user has selected get every run.
-pub fn stage(prepared: &Prepared, api: &Api, index: u64, seed: u64) -> Option<Stage> {
+pub fn stage(prepared: &Prepared, api: &Api, index: u64, seed: u64) -> Option<RunKind> {
     let mut draw = Stream::new(seed, "stage").at(0);
     let stage = match index / (RUNS_PER_GROUP * api.groups().len() as u64 + 2) {
         _ if !cluster::nemesis::are_all(&prepared.scenario().faults) => None,
-        0 => Some(Stage::Dense),
-        1 => Some(Stage::Recoveries),
+        0 => Some(RunKind::Dense),
+        1 => Some(RunKind::Recoveries),
         2..LATE => *draw.pick(&MIX)?,
         LATE.. => *draw.pick(&LATE_MIX)?,
     };
 
     // Without faults, a single node has nothing to be compared with.
-    stage.map(|it| if prepared.scenario().nodes > 1 { it } else { Stage::Recoveries })
+    stage.map(|it| if prepared.scenario().nodes > 1 { it } else { RunKind::Recoveries })
 }
 
 /// Whether a run of the SQL client with this index has nothing but rounds, and no faults. Every
@@ -55,13 +60,13 @@ pub fn has_only_rounds(prepared: &Prepared, index: u64) -> bool {
 
 /// For each frequent failure, the template that most often was in its last burst. A wrong choice
 /// corrects itself, because the failure then recurs with the others.
-pub fn damped(tally: &Tally, api: &Api, cell: usize, seed: u64) -> Omitted {
+pub fn suppressed(tally: &Tally, api: &Api, cell: usize, seed: u64) -> Omitted {
     let (mut draw, mut all) = (Stream::new(seed, "damped templates").at(0), Omitted::new());
     let mut left = Vec::from_iter(&api.commands);
 
     for (key, group) in &tally.groups {
         let is_frequent = group.cells.get(&cell).is_some_and(|it| *it >= FAILURES_MIN);
-        if !is_frequent || !draw.chance(DAMPED_SHARE) {
+        if !is_frequent || !draw.chance(SUPPRESSED_SHARE) {
             continue;
         }
         let signature = &key.signature;
@@ -122,13 +127,14 @@ mod tests {
     fn the_template_that_precedes_a_frequent_failure_is_omitted_from_most_runs() {
         let (api, mut tally) = (cluster::testing::api(), Tally::new(1, Default::default()));
         for (run, other) in (0..).zip(["DELETE-ids", "POST-ids", "DELETE-ids"]) {
-            assert!(damped(&tally, &api, 0, run).is_empty());
+            assert!(suppressed(&tally, &api, 0, run).is_empty());
             let last_burst = ["PUT-kv", "PUT-kv-2", other].map(str::to_owned).into();
             tally.add(&Record { last_burst, ..failed(run, &["replicas: kv"]) }, "");
         }
 
-        let all =
-            Vec::from_iter((0..100).flat_map(|seed| damped(&tally, &api, 0, seed).into_values()));
+        let all = Vec::from_iter(
+            (0..100).flat_map(|seed| suppressed(&tally, &api, 0, seed).into_values()),
+        );
         assert!((60..90).contains(&all.len()) && all.iter().all(|it| it == "PUT-kv-2"), "{all:?}");
     }
 
@@ -136,7 +142,7 @@ mod tests {
     fn a_template_is_restored_if_another_stops_succeeding() {
         let (api, mut tally) = (cluster::testing::api(), Tally::new(1, Default::default()));
         let is_omitted =
-            |tally: &Tally| (0..20).any(|seed| !damped(tally, &api, 0, seed).is_empty());
+            |tally: &Tally| (0..20).any(|seed| !suppressed(tally, &api, 0, seed).is_empty());
         for run in 0..3 {
             tally.add(
                 &Record {

@@ -8,17 +8,17 @@ use cluster::host::cpu_meter::CpuMeter;
 use cluster::host::machine;
 use engine::driver::storage;
 use judge::triage::attribution::Standing;
-use judge::triage::origin::Stage;
+use judge::triage::origin::RunKind;
 use results::{Overall, RunDir, exit_code};
 
 use super::attributions::{self, AttributionQueue, Clock, Phase};
-use super::damping;
 use super::experiments::{self, Experiments, Planned};
 use super::guides::Guides;
 use super::jobs::{Change, Job, Output, Ran, RunJob, Setup, Visited};
 use super::observe::{self, Place, Thresholds};
 use super::retries::Retries;
 use super::stages;
+use super::suppression;
 use crate::change::pairs::Compared;
 use crate::executor::capacity::{Gauge, Machine};
 use crate::executor::{self, Strategy};
@@ -58,7 +58,7 @@ struct NextRun {
 }
 
 impl NextRun {
-    fn undamped(proposal: impl Into<Proposal>) -> NextRun {
+    fn unsuppressed(proposal: impl Into<Proposal>) -> NextRun {
         NextRun { proposal: proposal.into(), omitted: Omitted::new() }
     }
 }
@@ -226,7 +226,7 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
 
         let place = self.place(run, cell, seed);
         let NextRun { proposal, omitted } = match rerun {
-            Some(_) => NextRun::undamped(origin),
+            Some(_) => NextRun::unsuppressed(origin),
             None => self.propose(run, origin),
         };
 
@@ -349,7 +349,7 @@ impl<D> Scheduler<'_, D> {
         let work_limit =
             &self.store.tally().cells[cell].work_limit[usize::from(!origin.episodes.is_empty())];
         work_limit.limit().filter(|_| {
-            origin.stage != Some(Stage::Rounds)
+            origin.stage != Some(RunKind::Rounds)
                 && origin.situation.is_none()
                 && self.store.plan().cells[cell].scenario.wall_limit.is_none()
         })
@@ -365,7 +365,7 @@ impl<D> Scheduler<'_, D> {
         self.running += 1;
         let garbage = std::mem::take(&mut self.garbage);
 
-        // A branch starts from a state of the candidate, so it gives the base no equal chance.
+        // A fork starts from a state of the candidate, so it gives the base no equal chance.
         let suspicions =
             self.store.tally().suspicions.as_ref().filter(|_| proposal.origin.branches.is_empty());
         let is_paired = suspicions.is_some_and(|it| {
@@ -423,7 +423,7 @@ impl<D> Scheduler<'_, D> {
         let prepared = &self.setup.prepared[cell];
         let is_free = !is_scripted(prepared.scenario()) && plan.search_of(cell) != Search::Guided;
         if is_free && stages::has_only_rounds(prepared, index) {
-            return NextRun::undamped(Origin { stage: Some(Stage::Rounds), ..fresh });
+            return NextRun::unsuppressed(Origin { stage: Some(RunKind::Rounds), ..fresh });
         }
         let Some(api) = prepared.api().filter(|_| is_free) else {
             return self.propose_faults(run, fresh);
@@ -432,34 +432,34 @@ impl<D> Scheduler<'_, D> {
         let NextRun { mut proposal, mut omitted } = match stages::stage(prepared, api, index, seed)
         {
             None => self.propose_faults(run, fresh),
-            stage => NextRun::undamped(Origin { stage, ..fresh }),
+            stage => NextRun::unsuppressed(Origin { stage, ..fresh }),
         };
-        let damped = stages::damped(self.store.tally(), api, cell, seed);
-        proposal.origin.damped = damped.values().cloned().collect();
+        let suppressed = stages::suppressed(self.store.tally(), api, cell, seed);
+        proposal.origin.damped = suppressed.values().cloned().collect();
         proposal.origin.damped.extend(stages::futile_groups(self.store.tally(), api, cell, seed));
-        omitted.extend(damped);
+        omitted.extend(suppressed);
         NextRun { proposal, omitted }
     }
 
     /// A run with faults, and those that it omits.
     fn propose_faults(&mut self, run: u64, fresh: Origin) -> NextRun {
         if let situation @ Some(_) = self.store.plan().situation_of(run) {
-            return NextRun::undamped(Origin { situation, ..fresh });
+            return NextRun::unsuppressed(Origin { situation, ..fresh });
         }
 
         let cell = self.store.plan().cell_of(run);
         let is_plain =
             self.phase == Phase::Opening && self.store.plan().search_of(cell) == Search::Guided;
         let Some(guide) = self.guides.of(cell).filter(|_| !is_plain) else {
-            return NextRun::undamped(fresh);
+            return NextRun::unsuppressed(fresh);
         };
         let mut proposal = guide.propose(fresh.seed);
         if proposal.origin != fresh || self.store.plan().search_of(cell) == Search::Guided {
-            return NextRun::undamped(proposal);
+            return NextRun::unsuppressed(proposal);
         }
 
         let drawn = self.setup.prepared[cell].drawn_kinds();
-        let omitted = damping::omitted(self.store.tally(), cell, fresh.seed, drawn);
+        let omitted = suppression::omitted(self.store.tally(), cell, fresh.seed, drawn);
         proposal.origin.omitted = omitted.values().cloned().collect();
         NextRun { proposal, omitted }
     }

@@ -76,7 +76,7 @@ pub struct Record {
     pub run: u64,
     pub cell: usize,
     pub seed: u64,
-    /// For a branch, and for a run of episodes that is not valid: what reproduces it.
+    /// For a fork, and for a run of episodes that is not valid: what reproduces it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Origin>,
     /// Whether earlier runs had an influence on its scenario. It is then no sample of a failure's rate.

@@ -198,7 +198,7 @@ impl OldSummary {
     }
 }
 
-/// The branches and episodes of the groups' first runs.
+/// The forks and episodes of the groups' first runs.
 fn origins(folder: &Path, groups: &[Entry]) -> BTreeMap<u64, Origin> {
     let searched = groups.iter().filter(|it| it.first["scenario"].is_string());
     let wanted = BTreeSet::from_iter(searched.filter_map(|it| it.first["run"].as_u64()));

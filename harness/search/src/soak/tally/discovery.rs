@@ -20,7 +20,7 @@ pub const LEGEND: &str = "A state is a situation of the protocol, a kind of log 
 /// The field `discovery` of `summary.json`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct Discovery {
-    /// Runs that branched from an earlier one.
+    /// Runs that forked from an earlier one.
     pub branches: u64,
     /// The length of each interval, in seconds.
     pub interval_s: u64,

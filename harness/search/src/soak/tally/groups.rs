@@ -27,7 +27,7 @@ pub struct FirstRun {
 }
 
 impl FirstRun {
-    /// The seed as reports show it. A branch also needs its scenario file.
+    /// The seed as reports show it. A fork also needs its scenario file.
     pub fn seed_text(&self) -> String {
         match self.origin.as_ref().zip(self.scenario()) {
             Some((origin, path)) => format!("{} and {}", origin.seed, path.display()),

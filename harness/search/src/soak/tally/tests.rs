@@ -199,9 +199,9 @@ fn runs_that_omit_a_fault_or_are_cut_short_are_no_evidence_of_a_fix() {
     };
     assert_eq!(outcome(&valid), Outcome::Passed);
 
-    let mut damped = valid.clone();
-    damped.omitted.insert("crash: gap".into(), "kill".to_owned());
-    assert_eq!(outcome(&damped), Outcome::Undecided);
+    let mut suppressed = valid.clone();
+    suppressed.omitted.insert("crash: gap".into(), "kill".to_owned());
+    assert_eq!(outcome(&suppressed), Outcome::Undecided);
     assert_eq!(outcome(&Record { cut_short: true, ..valid.clone() }), Outcome::Undecided);
 }
 

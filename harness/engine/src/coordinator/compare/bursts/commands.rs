@@ -9,12 +9,12 @@ use std::time::Duration;
 use workloads::random::Draw;
 
 use crate::coordinator::event::{Nanos, nanos};
-use crate::coordinator::plan::RoundsPlan;
+use crate::coordinator::plan::BurstsPlan;
 
 /// Without faults, bursts are short, because the next commands may overwrite a difference.
 const DENSE_SIZES: [u32; 3] = [10, 15, 20];
 const SIZES: [u32; 3] = [10, 30, 80];
-/// The share of rounds under faults that stay still until a fault has come and gone. The others
+/// The share of bursts under faults that stay still until a fault has come and gone. The others
 /// send commands that some nodes miss.
 const PATIENT_SHARE: f64 = 0.5;
 const STILL_MAX: Duration = Duration::from_secs(6);
@@ -36,7 +36,7 @@ pub struct Burst {
 }
 
 impl Burst {
-    pub fn draw(now: Nanos, plan: &RoundsPlan, group: String, draw: &mut Draw) -> Burst {
+    pub fn draw(now: Nanos, plan: &BurstsPlan, group: String, draw: &mut Draw) -> Burst {
         let sizes = if plan.fault_period.is_some() { SIZES } else { DENSE_SIZES };
         let left = draw.pick(&sizes).copied().unwrap_or(1);
         let is_patient = plan.fault_period.is_none() || draw.chance(PATIENT_SHARE);

@@ -9,15 +9,15 @@ use serde::{Deserialize, Deserializer, Serialize};
 use super::{Mode, Settings};
 use crate::{Error, Span};
 
-/// The maximum number of branches in a scenario.
-const BRANCHES_MAX: usize = 1_000;
+/// The maximum number of forks in a scenario.
+const FORKS_MAX: usize = 1_000;
 
 /// A change of seed during a lockstep run. Times count from the start of the run, as in its
 /// records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
-pub struct Branch {
+pub struct Fork {
     /// The run is unchanged before this time.
     pub at: Span,
     /// The seed of all later draws.
@@ -28,7 +28,7 @@ pub struct Branch {
     /// When the workload under faults ends, if that is before `time_limit`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heal_at: Option<Span>,
-    /// The node, numbered from 1, on which a random fault is injected at the branch time.
+    /// The node, numbered from 1, on which a random fault is injected at the fork time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub strike: Option<u32>,
     /// Turns the `strike` fault into a kill after this many step effects (protocol lockstep) or
@@ -42,7 +42,7 @@ pub struct Branch {
     pub site: Option<SiteName>,
 }
 
-/// The name of a site. It is interned, because a [`Branch`] is `Copy`.
+/// The name of a site. It is interned, because a [`Fork`] is `Copy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(inline))]
@@ -70,35 +70,35 @@ impl<'de> Deserialize<'de> for SiteName {
     }
 }
 
-impl Branch {
-    /// A branch that reseeds all random choices, including the fault schedule.
-    pub fn new(at: Span, seed: u64) -> Branch {
+impl Fork {
+    /// A fork that reseeds all random choices, including the fault schedule.
+    pub fn new(at: Span, seed: u64) -> Fork {
         let (heal_at, strike, halt_after, site) = (None, None, None, None);
-        Branch { at, seed, keep_faults: false, heal_at, strike, halt_after, site }
+        Fork { at, seed, keep_faults: false, heal_at, strike, halt_after, site }
     }
 
-    /// Whether the branch injects its fault at a crash point or a site. The run must then still
-    /// reach that point after the branch time.
+    /// Whether the fork injects its fault at a crash point or a site. The run must then still
+    /// reach that point after the fork time.
     pub fn has_point(&self) -> bool {
         self.halt_after.is_some() || self.site.is_some()
     }
 }
 
-impl FromStr for Branch {
+impl FromStr for Fork {
     type Err = Error;
 
-    fn from_str(text: &str) -> Result<Branch, Error> {
+    fn from_str(text: &str) -> Result<Fork, Error> {
         let invalid = || Error::setting(text, "TIME:SEED, such as `1.5s:7`");
         let (at, seed) = text.split_once(':').ok_or_else(invalid)?;
-        Ok(Branch::new(at.parse()?, seed.parse().map_err(|_| invalid())?))
+        Ok(Fork::new(at.parse()?, seed.parse().map_err(|_| invalid())?))
     }
 }
 
 impl Settings {
-    /// These settings with `branch` added. Existing branches at or after `branch.at` are removed,
+    /// These settings with `branch` added. Existing forks at or after `branch.at` are removed,
     /// unless `branch.keep_faults` is set.
     #[must_use]
-    pub fn branched(&self, branch: Branch) -> Settings {
+    pub fn forked(&self, branch: Fork) -> Settings {
         let mut this = self.clone();
         this.branch.retain(|other| other.at < branch.at || branch.keep_faults);
         this.branch.push(branch);
@@ -108,18 +108,18 @@ impl Settings {
 
     /// These settings with one seed throughout.
     #[must_use]
-    pub fn unbranched(self) -> Settings {
+    pub fn unforked(self) -> Settings {
         Settings { branch: Vec::new(), ..self }
     }
 
-    pub(super) fn check_branches(&self) -> Result<(), Error> {
+    pub(super) fn check_forks(&self) -> Result<(), Error> {
         let branches = &self.branch;
         let wanted = if branches.is_empty() {
             return Ok(());
         } else if self.mode != Mode::Lockstep {
             "possible without `mode = \"lockstep\"`".to_owned()
-        } else if branches.len() > BRANCHES_MAX {
-            format!("a list of 1 to {BRANCHES_MAX} tables with `at` and `seed`")
+        } else if branches.len() > FORKS_MAX {
+            format!("a list of 1 to {FORKS_MAX} tables with `at` and `seed`")
         } else if branches.iter().any(|it| it.heal_at.is_some_and(|heal_at| heal_at < it.at)) {
             "possible with `heal_at` before `at`".to_owned()
         } else if branches.iter().any(|it| it.strike.is_none() && it.has_point()) {
@@ -152,9 +152,9 @@ mod tests {
         assert!(read(text).unwrap_err().to_string().contains("lockstep"));
         let scenario = read(&format!("mode = \"lockstep\"\n{text}")).unwrap();
         assert_eq!(scenario.variants, Some(3));
-        let early: Branch = "1.000000001s:18446744073709551615".parse().unwrap();
-        assert_eq!(scenario.branched(early).branch, [early]);
-        let both = scenario.branched(Branch { keep_faults: true, ..early });
+        let early: Fork = "1.000000001s:18446744073709551615".parse().unwrap();
+        assert_eq!(scenario.forked(early).branch, [early]);
+        let both = scenario.forked(Fork { keep_faults: true, ..early });
         assert_eq!(both.branch.iter().map(|it| it.seed).collect::<Vec<_>>(), [u64::MAX, 5]);
         assert_eq!(read(&both.to_toml(&[])).unwrap(), both);
     }

@@ -1,13 +1,13 @@
 //! Drives the workload `api`, which sends a product's own commands and compares the nodes' states.
 //!
-//! The harness has no model of these commands, so it checks that replicas agree. Each *round* is a
-//! burst of commands, a barrier write of a new number (the *fence*), and a read of each node's
+//! The harness has no model of these commands, so it checks that replicas agree. Each *burst* is a
+//! few commands, a barrier write of a new number (the *fence*), and a read of each node's
 //! state. A node that returns the fence should have applied the whole burst.
 //!
 //! The nodes are read again after every restart, operator action and heal, until the next burst. A
-//! script has only the commands, and the rounds fill its gaps. [`states`] judges the readings.
+//! script has only the commands, and the bursts fill its gaps. [`states`] judges the readings.
 
-mod burst;
+mod commands;
 mod fields;
 mod locality;
 mod scanner;
@@ -32,10 +32,10 @@ use super::replicas::CONVERGENCE_TIMEOUT;
 use crate::coordinator::event::{Action, Complete, Nanos, nanos};
 use crate::coordinator::limits;
 use crate::coordinator::nodes::{Node, Nodes, Process};
-use crate::coordinator::plan::{Plan, RoundsPlan};
+use crate::coordinator::plan::{BurstsPlan, Plan};
 use crate::coordinator::progress::failure_detector::WaitLimit;
 use crate::coordinator::workload::clients::Clients;
-use burst::Burst;
+use commands::Burst;
 use locality::Locality;
 use scanner::{Reading, Scanner};
 use states::States;
@@ -44,11 +44,11 @@ use states::States;
 const PAUSES: [Duration; 2] = [Duration::from_millis(5), Duration::from_secs(3)];
 /// The pause after a failed fence or setup command.
 const WRITE_PAUSE: Duration = Duration::from_millis(300);
-/// How long a round waits for all nodes: briefly, or patiently.
+/// How long a burst waits for all nodes: briefly, or patiently.
 const WAITS: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(10)];
 /// Most differences that are only lag disappear within this time. Faults are healed after it.
 const LAG: Duration = Duration::from_millis(300);
-/// A script gets a round in each gap of this length.
+/// A script gets a burst in each gap of this length.
 const GAP: Duration = Duration::from_millis(100);
 /// The first and the last fence are written once more if a node lacks them for this long. An
 /// earlier fence may have overwritten them.
@@ -61,7 +61,7 @@ const OVERTIME: Duration = Duration::from_secs(90);
 /// So many local reads must time out before a node counts as hung.
 const UNFENCED_PASSES_MAX: u32 = 3;
 
-/// The parts of the coordinator that rounds use.
+/// The parts of the coordinator that bursts use.
 pub struct Context<'a> {
     pub now: Nanos,
     /// Whether no fault or action is in force.
@@ -82,14 +82,14 @@ pub enum Goal {
     /// Run the setup commands, and read the initial state of all nodes.
     Prepare,
     Work,
-    /// Finish the current round.
+    /// Finish the current burst.
     Close,
     /// Compare all nodes at a last fence.
     Conclude,
 }
 
-pub struct Rounds {
-    pub plan: RoundsPlan,
+pub struct Bursts {
+    pub plan: BurstsPlan,
     /// `None` once it is reached.
     pub goal: Option<Goal>,
     goal_since: Nanos,
@@ -136,11 +136,11 @@ struct Timers {
     deadline: Nanos,
 }
 
-impl Rounds {
+impl Bursts {
     /// `None` unless the workload is `api`.
-    pub fn new(plan: &Plan) -> Option<Rounds> {
-        let own = plan.rounds.clone()?;
-        Some(Rounds {
+    pub fn new(plan: &Plan) -> Option<Bursts> {
+        let own = plan.bursts.clone()?;
+        Some(Bursts {
             goal: None,
             goal_since: 0,
             draws: Stream::new(plan.seed, "rounds"),
@@ -197,7 +197,7 @@ impl Rounds {
         }
     }
 
-    /// Whether a requested round has yet to read its settled state.
+    /// Whether a requested burst has yet to read its settled state.
     pub fn is_busy(&self, now: Nanos) -> bool {
         let is_settling = self.timers.refresh_at
             <= self.timers.fenced_at.saturating_add(nanos(self.plan.api.settle));
@@ -389,7 +389,7 @@ impl Rounds {
         }
     }
 
-    /// Whether the round has compared what it can, or has waited for that since this time.
+    /// Whether the burst has compared what it can, or has waited for that since this time.
     fn is_round_over(&mut self, context: &Context<'_>, since: Nanos, is_patient: bool) -> bool {
         let wait = WAITS[usize::from(is_patient)];
         self.timers.deadline = since.max(self.timers.fenced_at).saturating_add(nanos(wait));
