@@ -197,7 +197,7 @@ impl Value {
     }
 
     /// An upper bound on the value's heap memory, for budgets. Shared text is counted each time.
-    pub fn heap_bytes(&self) -> u64 {
+    pub(crate) fn heap_bytes(&self) -> u64 {
         match self {
             Value::Null | Value::Bool(_) | Value::Int(_) => 0,
             Value::Text(text) | Value::Other(text) => text.len() as u64 + 16,

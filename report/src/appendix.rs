@@ -60,7 +60,7 @@ impl Page<'_> {
         }
     }
 
-    pub fn history_lines(&self) -> Markup {
+    pub(crate) fn history_lines(&self) -> Markup {
         html! {
             @if !self.records.is_empty() {
                 details #records .section {

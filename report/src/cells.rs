@@ -8,7 +8,7 @@ use crate::packed::Packer;
 
 /// The minimum number of operations for which cells are computed. A shorter history decodes quickly
 /// enough without them.
-pub const CELLS_FROM: usize = 1 << 16;
+pub(crate) const CELLS_FROM: usize = 1 << 16;
 /// Limits on the cells per client, and on the total over all clients.
 const CELLS_MAX: usize = 4_096;
 const CELLS_OF_CLIENTS_MAX: usize = 1 << 19;

@@ -34,7 +34,7 @@ pub fn sentence(check: &Check, cited: &[&CitedOp], marked: Option<&CitedOp>) -> 
 }
 
 /// Whether the headline says what happened, and the reason only proves that no order explains it.
-pub fn has_proof(check: &Check) -> bool {
+pub(crate) fn has_proof(check: &Check) -> bool {
     check.headline().is_some() && Evidence::of(check).marked.is_some()
 }
 

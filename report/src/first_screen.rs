@@ -87,7 +87,7 @@ impl Page<'_> {
     }
 
     /// Whether the top of the page has the reason of this finding.
-    pub fn has_reason_on_top(&self, check: &Check) -> bool {
+    pub(crate) fn has_reason_on_top(&self, check: &Check) -> bool {
         let has_stack = Quotation::of(check).is_some_and(|it| !it.below.is_empty());
         self.findings.first() == Some(check) && !has_proof(check) && !has_stack
     }

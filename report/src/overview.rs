@@ -34,7 +34,7 @@ const NUMBER_MAX: u64 = 1 << 50;
 
 /// An operation that a finding cites.
 #[derive(Clone, Debug)]
-pub struct CitedOp {
+pub(crate) struct CitedOp {
     /// The lines of its events.
     pub lines: Vec<u64>,
     /// Its index among the page's operations, if the page has it.
@@ -55,7 +55,7 @@ pub struct CitedOp {
 
 /// The operations of a history.
 #[derive(Debug)]
-pub struct Overview {
+pub(crate) struct Overview {
     /// The number of operations in the page.
     pub count: u64,
     /// The numbers of operations omitted before and after those in the page.

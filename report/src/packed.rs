@@ -10,7 +10,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 
 /// Writes columns into one gzip stream.
-pub struct Packer(GzEncoder<Vec<u8>>);
+pub(crate) struct Packer(GzEncoder<Vec<u8>>);
 
 impl Default for Packer {
     fn default() -> Self {

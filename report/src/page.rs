@@ -22,7 +22,7 @@ use crate::records::records;
 use crate::shown::{Lines, Shown, folded, json as script_json, seconds};
 use crate::{Command, code_coverage, counterexample, cycle, expected, merged, sequence, story};
 
-pub const SCRIPTS: [&str; 2] =
+pub(crate) const SCRIPTS: [&str; 2] =
     [include_str!("../assets/whole.js"), include_str!("../assets/report.js")];
 
 /// The name of the placeholder check of a run in progress.

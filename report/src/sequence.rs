@@ -33,7 +33,7 @@ struct Line {
 
 /// The rendered diagram.
 #[derive(Debug, Default)]
-pub struct Diagram {
+pub(crate) struct Diagram {
     /// `None` if nothing was recorded.
     pub markup: Option<Markup>,
     /// Whether the message log is truncated before the diagram's end.

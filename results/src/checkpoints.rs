@@ -19,9 +19,6 @@ use crate::{Error, RunDir, compressed, write_atomically};
 /// Version of the `checkpoints.jsonl` format; field `v` of every line.
 pub const CHECKPOINTS_FORMAT: u32 = 1;
 
-/// The field of `run.json` that holds the format version, if the run has checkpoints.
-pub const MANIFEST_KEY: &str = "checkpoints";
-
 /// Beyond this size, the file is compacted to a single line.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 

@@ -26,7 +26,7 @@ pub struct Date {
 
 impl Date {
     /// The date `days` days after 1970-01-01.
-    pub const fn from_days(days: u32) -> Date {
+    pub(crate) const fn from_days(days: u32) -> Date {
         Date { days }
     }
 

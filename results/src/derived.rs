@@ -49,7 +49,7 @@ pub fn marked(mark: &str) -> impl Fn(&Path) -> bool {
 }
 
 /// Whether there is nothing at `path`, or a link to a run or a soak beside it.
-pub fn is_free_for_link(path: &Path) -> bool {
+pub(crate) fn is_free_for_link(path: &Path) -> bool {
     let Ok(target) = fs::read_link(path) else { return is_free(path, |_| false) };
 
     // A soak resumes under any name that it was given.

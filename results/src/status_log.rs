@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Error;
 use crate::fault_log::{FaultEvent, FaultOp};
-use crate::json_log::{JsonLogWriter, read_json_log};
+use crate::json_log::read_json_log;
 
 /// Version of the `status.jsonl` format; field `v` of every line.
 pub const STATUS_FORMAT: u32 = 1;
@@ -57,9 +57,6 @@ impl StatusLine {
         StatusLine { record, raft }
     }
 }
-
-/// Writes `status.jsonl`.
-pub type StatusLogWriter = JsonLogWriter<StatusRecord>;
 
 /// Reads the records of a run. The result is empty if none were recorded.
 ///

@@ -41,7 +41,7 @@ pub use shown::shown_group;
 
 /// The maximum length of a trace line, in bytes. A `start` lists every entry that its node has
 /// kept.
-pub const TRACE_LINE_BYTES_MAX: usize = 1 << 30;
+pub(crate) const TRACE_LINE_BYTES_MAX: usize = 1 << 30;
 
 /// Items read between polls of `should_stop`.
 const STOP_POLL_ITEMS: u64 = 1_024;
@@ -51,7 +51,7 @@ const STOP_POLL_ITEMS: u64 = 1_024;
 ///
 /// # Errors
 /// [`Error::Io`] if an existing file cannot be read.
-pub fn stories_until(
+pub(crate) fn stories_until(
     run: &RunDir,
     manifest: &RunManifest,
     findings: &[Finding],

@@ -62,7 +62,7 @@ pub fn format_duration(duration: Duration) -> String {
 }
 
 /// A size in the largest binary unit that gives a whole number.
-pub fn format_size(bytes: u64) -> String {
+pub(crate) fn format_size(bytes: u64) -> String {
     let largest =
         SIZE_UNITS.iter().rev().find(|(_, factor)| bytes > 0 && bytes.is_multiple_of(*factor));
     let &(unit, factor) = largest.unwrap_or(&("B", 1));

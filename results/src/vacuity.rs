@@ -6,7 +6,7 @@ use crate::fault_group::Group;
 use crate::{Check, CheckVerdict, FaultCount, FaultEvent, FaultOp};
 
 /// The default minimum number of `ok` operations. A run with fewer is vacuous.
-pub const MIN_OK_DEFAULT: u64 = 100;
+pub(crate) const MIN_OK_DEFAULT: u64 = 100;
 
 /// The input of the check.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -54,7 +54,7 @@ impl Skew {
     /// wall clock steps. Step and drift share the bound. With `slew`, a rate of 0 corrects
     /// accumulated drift gradually.
     #[must_use]
-    pub fn adjusted(&self, now: Nanos, error: ClockError, slew: bool) -> Skew {
+    pub(crate) fn adjusted(&self, now: Nanos, error: ClockError, slew: bool) -> Skew {
         let bound = error.most_ns.map_or(UNBOUNDED, i128::from);
         let start = i128::from(self.read(now));
         let drift = start - i128::from(now);
@@ -102,7 +102,7 @@ impl Skew {
 
     /// The encoding for injected code: since, start, speed (32.32 fixed point), minimum and maximum
     /// offset, step.
-    pub fn to_words(&self) -> [u64; 6] {
+    pub(crate) fn to_words(&self) -> [u64; 6] {
         let [min, max] = [self.offset_min, self.offset_max]
             .map(|offset| offset.clamp(i64::MIN.into(), i64::MAX.into()) as u64);
         let speed = saturate((self.speed() << 32) / BILLION);

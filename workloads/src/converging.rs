@@ -36,7 +36,7 @@ impl Elements {
     }
 
     /// Enters the final phase. Returns whether the client has yet to read all elements.
-    pub fn needs_final_read(&mut self, client: usize) -> bool {
+    pub(crate) fn needs_final_read(&mut self, client: usize) -> bool {
         self.is_last = true;
         !self.converged.contains(&client)
     }

@@ -50,7 +50,7 @@ impl ReplicaReads {
 
     /// Queues reads of these subjects at every node. Each is read once before any is read again,
     /// so a final phase that runs out of time has still seen all keys.
-    pub fn read_everywhere(&mut self, subjects: &[u64]) {
+    pub(crate) fn read_everywhere(&mut self, subjects: &[u64]) {
         let nodes = Vec::from_iter(self.replicas.keys());
         for turn in 0..nodes.len() {
             for (at, &subject) in (turn..).zip(subjects) {

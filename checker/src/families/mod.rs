@@ -102,7 +102,7 @@ pub const fn majority(total: u64) -> u64 {
 }
 
 /// The number of Byzantine nodes that `total` nodes tolerate: the largest f with 3f < n.
-pub const fn byzantine_max(total: u64) -> u64 {
+pub(crate) const fn byzantine_max(total: u64) -> u64 {
     total.saturating_sub(1) / 3
 }
 

@@ -135,24 +135,28 @@ impl Cluster {
 
     /// [`Cluster::in_force`], and the earlier configurations that the node still used after its
     /// commit index had reached `idx`.
-    pub fn in_force_since(&self, node: NodeIndex, idx: u64) -> impl Iterator<Item = Configuration> {
+    pub(crate) fn in_force_since(
+        &self,
+        node: NodeIndex,
+        idx: u64,
+    ) -> impl Iterator<Item = Configuration> {
         let past = self.nodes.get(node).into_iter().flat_map(|state| &state.past_configs);
         let past = past.filter(move |(commit, _)| *commit >= idx).map(|(_, past)| *past);
         self.in_force(node, idx).into_iter().chain(past)
     }
 
     /// Whether these replicas commit an entry.
-    pub fn can_commit(&self, configuration: Configuration, nodes: u64) -> bool {
+    pub(crate) fn can_commit(&self, configuration: Configuration, nodes: u64) -> bool {
         configuration.has_quorum(nodes, |voters| Some(self.supply.quorums.get(&voters)?.commit))
     }
 
     /// Whether the votes of these nodes elect a leader.
-    pub fn can_elect(&self, configuration: Configuration, nodes: u64) -> bool {
+    pub(crate) fn can_elect(&self, configuration: Configuration, nodes: u64) -> bool {
         configuration.has_quorum(nodes, |voters| Some(self.supply.quorums.get(&voters)?.election))
     }
 
     /// Notes that the node's present state is that of a state line.
-    pub fn note_printed(&mut self, node: NodeIndex) {
+    pub(crate) fn note_printed(&mut self, node: NodeIndex) {
         if let Some(place) = self.node(node).entered_term_at.take()
             && let Some(end) = self.log(node).and_then(|log| log.end(&self.table))
         {
@@ -161,12 +165,12 @@ impl Cluster {
     }
 
     /// Whether the node's commit index exceeds its log and its snapshot.
-    pub fn commits_beyond_log(&self, node: NodeIndex) -> bool {
+    pub(crate) fn commits_beyond_log(&self, node: NodeIndex) -> bool {
         self.log(node).is_some_and(|log| self.nodes[node].commit > log.last())
     }
 
     /// The state line which shows that the node left the entry's term without it.
-    pub fn moves_on_without(&self, node: NodeIndex, entry: Position) -> Option<TermStart> {
+    pub(crate) fn moves_on_without(&self, node: NodeIndex, entry: Position) -> Option<TermStart> {
         let is_exempt = self.replaced.contains_key(&node) || self.has_several_leaders;
         self.term_starts.without(node, entry).filter(|_| !is_exempt)
     }
@@ -178,7 +182,7 @@ impl Cluster {
 
     /// Records that the node emits this kind of event. Call this method before any rule sees the
     /// event.
-    pub fn note_kind(&mut self, node: NodeIndex, kind: &TraceKind) {
+    pub(crate) fn note_kind(&mut self, node: NodeIndex, kind: &TraceKind) {
         if self.emitted_by.len() <= node {
             self.emitted_by.resize_with(node + 1, Emitted::default);
         }
@@ -187,13 +191,13 @@ impl Cluster {
     }
 
     /// The kinds of events that the node has emitted so far.
-    pub fn emitted_by(&self, node: NodeIndex) -> Emitted {
+    pub(crate) fn emitted_by(&self, node: NodeIndex) -> Emitted {
         self.emitted_by.get(node).copied().unwrap_or_default()
     }
 
     /// The node's applied index, if its state machine provably has not reached `idx`. Only commands
     /// count: some systems do not pass no-ops and configuration changes to the state machine.
-    pub fn lags_behind(&self, node: NodeIndex, idx: u64) -> Option<u64> {
+    pub(crate) fn lags_behind(&self, node: NodeIndex, idx: u64) -> Option<u64> {
         let state = self.nodes.get(node)?;
         let applied = state.applied.filter(|it| *it < idx && !self.supply.from_states)?;
         let log = self.log(node).filter(|_| self.emitted_by(node).append)?;
@@ -213,7 +217,7 @@ impl Cluster {
 
     /// Whether a printed vote for this candidate may never have been granted. Some libraries store
     /// the winner of a term as their vote once they hear from it.
-    pub fn may_be_adopted(&self, term: u64, candidate: NodeIndex) -> bool {
+    pub(crate) fn may_be_adopted(&self, term: u64, candidate: NodeIndex) -> bool {
         let may_lack_winner = self.supply.is_excerpt || self.written.contains(&term);
         self.supply.from_states
             && self.led.get(&term).map_or(may_lack_winner, |it| *it == candidate)
@@ -239,7 +243,7 @@ impl Cluster {
 
     /// The index that an `apply` refers to. If the event contradicts the node's log, the log takes
     /// precedence.
-    pub fn which_applied(&self, node: NodeIndex, apply: &Apply) -> AppliedIndex {
+    pub(crate) fn which_applied(&self, node: NodeIndex, apply: &Apply) -> AppliedIndex {
         let named = AppliedIndex::Named(apply.idx);
         let Some(log) = self.log(node).filter(|_| self.emitted_by(node).append) else {
             return named;
@@ -266,7 +270,7 @@ impl Cluster {
     }
 
     /// The index that the node applied; `None` if the index is beyond the node's log.
-    pub fn applied_index(&self, node: NodeIndex, apply: &Apply) -> Option<u64> {
+    pub(crate) fn applied_index(&self, node: NodeIndex, apply: &Apply) -> Option<u64> {
         match self.which_applied(node, apply) {
             AppliedIndex::Named(idx) | AppliedIndex::Misnamed(idx) => Some(idx),
             AppliedIndex::BeyondLog(_) => None,
@@ -274,7 +278,7 @@ impl Cluster {
     }
 
     /// The first of these nodes that has no trace and is in no configuration.
-    pub fn unknown_name<'a>(
+    pub(crate) fn unknown_name<'a>(
         &self,
         mut nodes: impl Iterator<Item = &'a NodeId>,
     ) -> Option<&'a NodeId> {
@@ -296,7 +300,7 @@ impl Cluster {
     }
 
     /// The lowest snapshot index among the nodes whose traces have not ended.
-    pub fn settled_to(&self, expected: impl Iterator<Item = NodeIndex>) -> u64 {
+    pub(crate) fn settled_to(&self, expected: impl Iterator<Item = NodeIndex>) -> u64 {
         let floor = |node: NodeIndex| match self.nodes.get(node) {
             Some(state) if state.has_ended => u64::MAX,
             Some(state) => state.snapshot,
@@ -310,7 +314,7 @@ impl Cluster {
     }
 
     /// Drops the log prefixes below `floor`. A log that ends below `floor` becomes unknown.
-    pub fn forget_below(&mut self, floor: u64) {
+    pub(crate) fn forget_below(&mut self, floor: u64) {
         for (node, state) in self.nodes.iter_mut().enumerate() {
             if let Some(log) = &mut state.log
                 && !log.forget_below(floor, &self.table)
@@ -327,7 +331,7 @@ impl Cluster {
     }
 
     /// Whether the node's log was replayed without an error.
-    pub fn is_replayed(&self, node: NodeIndex) -> bool {
+    pub(crate) fn is_replayed(&self, node: NodeIndex) -> bool {
         self.replay_failed & (1 << node) == 0
     }
 }

@@ -50,7 +50,7 @@ impl Committed {
     }
 
     /// The entries up to these heads, each keyed by a term in which it was committed.
-    pub fn of_heads(heads: BTreeMap<u64, Vec<EntryRef>>, table: &EntryTable) -> Committed {
+    pub(crate) fn of_heads(heads: BTreeMap<u64, Vec<EntryRef>>, table: &EntryTable) -> Committed {
         let mut complete = BTreeSet::new();
         let mut before: Option<&Vec<EntryRef>> = None;
         for term_heads in heads.values() {
@@ -90,12 +90,12 @@ impl Committed {
     }
 
     /// The heads of all terms before this one, latest first.
-    pub fn heads_before(&self, term: u64) -> impl Iterator<Item = EntryRef> {
+    pub(crate) fn heads_before(&self, term: u64) -> impl Iterator<Item = EntryRef> {
         self.heads.range(..term).rev().flat_map(|(_, heads)| heads.iter().copied())
     }
 
     /// Whether a log with this head also has all committed entries of earlier terms.
-    pub fn reaches_all_before(&self, head: EntryRef) -> bool {
+    pub(crate) fn reaches_all_before(&self, head: EntryRef) -> bool {
         self.complete.contains(&head)
     }
 }

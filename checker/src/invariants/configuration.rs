@@ -116,12 +116,12 @@ impl ConfigHistory {
         }
     }
 
-    pub fn mark_used(&mut self, id: ConfigId) {
+    pub(crate) fn mark_used(&mut self, id: ConfigId) {
         self.configs[usize::from(id.0)].is_used = true;
     }
 
     /// Records that a `cfg` event referred to an entry that is not a change.
-    pub fn mark_inconsistent(&mut self) {
+    pub(crate) fn mark_inconsistent(&mut self) {
         self.is_inconsistent = true;
     }
 
@@ -132,7 +132,7 @@ impl ConfigHistory {
     }
 
     /// Records whether a node knew a change to be committed when it activated the change.
-    pub fn note_activation(&mut self, is_committed: bool) {
+    pub(crate) fn note_activation(&mut self, is_committed: bool) {
         self.activates_after_commit |= is_committed;
         self.activates_before_commit |= !is_committed;
     }
@@ -152,7 +152,7 @@ impl ConfigHistory {
     /// Discards intermediate bootstrap configurations. Some systems begin every log with one change
     /// per initial voter, before the first election, and replay these changes after a restart. Only
     /// the last of them is ever used for quorums.
-    pub fn forget_bootstrap(&mut self, is_led: impl Fn(u64) -> bool) {
+    pub(crate) fn forget_bootstrap(&mut self, is_led: impl Fn(u64) -> bool) {
         let initial = self.get(ConfigId::ROOT).reported.clone();
         let is_at = |config: &ConfigChange, idx: u64| config.idx == idx && !is_led(config.term);
         let mut last = 0;
@@ -227,7 +227,7 @@ impl Configuration {
     }
 
     /// Whether these nodes include every voter.
-    pub fn includes_all(&self, nodes: u64) -> bool {
+    pub(crate) fn includes_all(&self, nodes: u64) -> bool {
         self.all() & !nodes == 0
     }
 
@@ -238,7 +238,7 @@ impl Configuration {
 
     /// A quorum of `self` and a disjoint quorum of `other`. `None` if no such pair exists, or if
     /// there are too many voters to try all subsets.
-    pub fn disjoint_quorums(&self, other: &Configuration) -> Option<(u64, u64)> {
+    pub(crate) fn disjoint_quorums(&self, other: &Configuration) -> Option<(u64, u64)> {
         if self == other {
             return None;
         }

@@ -108,7 +108,7 @@ impl DurableBeforeSent {
         self.messages.invalidate(node, incarnation);
     }
 
-    pub fn finish_facts(&self, gaps: &Gaps) -> Judgement {
+    pub(crate) fn finish_facts(&self, gaps: &Gaps) -> Judgement {
         Judgement::of([&self.messages.violations], gaps.clone())
     }
 

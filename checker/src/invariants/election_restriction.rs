@@ -197,7 +197,7 @@ impl ElectionRestriction {
     }
 
     /// Distrusts the votes that contradict the candidate's own report of its log.
-    pub fn distrust_votes(&self, cluster: &Cluster, gaps: &mut Gaps) {
+    pub(crate) fn distrust_votes(&self, cluster: &Cluster, gaps: &mut Gaps) {
         for (&(term, candidate), Candidacy { own, by_voters, .. }) in &self.candidacies {
             // A voter that always reports (0, 0) does not know the candidates' logs.
             let is_known = |end: End, place: Place| {
@@ -231,7 +231,7 @@ impl ElectionRestriction {
     }
 
     /// Checks the votes without the candidate's log end against the end that it advertised.
-    pub fn judge_blind_votes(
+    pub(crate) fn judge_blind_votes(
         &mut self,
         cluster: &Cluster,
         coverage: &mut Coverage,

@@ -149,7 +149,7 @@ impl EntryTable {
 
     /// The only known entry of this term at an index; `None` if there is not exactly one. Entries
     /// that a crash undid are ignored.
-    pub fn only_of_term(&self, idx: u64, term: u64) -> Option<EntryRef> {
+    pub(crate) fn only_of_term(&self, idx: u64, term: u64) -> Option<EntryRef> {
         let mut found = self.at(idx).filter(|(_, entry)| entry.term == term && !entry.is_undone());
         let (slot, _) = found.next()?;
         found.next().is_none().then_some(EntryRef { idx, slot })
@@ -177,7 +177,7 @@ impl EntryTable {
 
     /// Whether another entry at the index has the same chain hash. A hash covers the term, so one
     /// of the two terms is wrong.
-    pub fn has_duplicate_hash(&self, entry: EntryRef) -> bool {
+    pub(crate) fn has_duplicate_hash(&self, entry: EntryRef) -> bool {
         let Some(known) = self.get(entry) else { return false };
         self.at(entry.idx).any(|(slot, other)| slot != entry.slot && other.ch == known.ch)
     }
@@ -283,7 +283,7 @@ impl EntryTable {
     }
 
     /// Evicts the indexes below `floor`.
-    pub fn raise_floor(&mut self, floor: u64) {
+    pub(crate) fn raise_floor(&mut self, floor: u64) {
         if floor <= self.floor {
             return;
         }
@@ -324,7 +324,7 @@ impl Parent {
 
 impl EntryInfo {
     /// Whether this may be the entry with that term and hash.
-    pub fn may_be(&self, term: u64, ch: ChainHash) -> bool {
+    pub(crate) fn may_be(&self, term: u64, ch: ChainHash) -> bool {
         self.ch == ch
             || self.term == term && (lacks_payload(term, ch) || lacks_payload(term, self.ch))
     }

@@ -59,11 +59,11 @@ pub(super) struct Facts {
 }
 
 impl Facts {
-    pub fn note_incarnation(&mut self, node: NodeIndex, incarnation: u32) {
+    pub(crate) fn note_incarnation(&mut self, node: NodeIndex, incarnation: u32) {
         self.incarnations.insert(node, incarnation);
     }
 
-    pub fn note_fresh(&mut self, place: Place) {
+    pub(crate) fn note_fresh(&mut self, place: Place) {
         self.fresh.insert(place);
     }
 
@@ -97,11 +97,11 @@ impl Facts {
     }
 
     /// The frontier of the commits of all earlier terms.
-    pub fn committed_before(&self, term: u64) -> Option<Frontier> {
+    pub(crate) fn committed_before(&self, term: u64) -> Option<Frontier> {
         self.committed.range(..term).next_back().map(|(_, frontier)| *frontier)
     }
 
-    pub fn has_restarted_since(&self, place: Place) -> bool {
+    pub(crate) fn has_restarted_since(&self, place: Place) -> bool {
         self.incarnations.get(&place.node()).is_some_and(|latest| *latest > place.incarnation)
     }
 
@@ -117,7 +117,7 @@ impl Facts {
     /// Whether the node kept its disk between these two events. A `fresh` event may be traced late,
     /// so if the events are in different incarnations, the whole later incarnation is searched for
     /// a `fresh` event.
-    pub fn is_same_member(&self, a: Place, b: Place) -> bool {
+    pub(crate) fn is_same_member(&self, a: Place, b: Place) -> bool {
         let (from, mut to) = (a.min(b), a.max(b));
         if from.incarnation < to.incarnation {
             to.seq = u64::MAX;

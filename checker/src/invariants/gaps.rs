@@ -59,16 +59,16 @@ impl Gaps {
     }
 
     /// Adds a gap that a limit of the checker has caused.
-    pub fn add_limit(&mut self, what: String) {
+    pub(crate) fn add_limit(&mut self, what: String) {
         self.is_over_limit = true;
         self.add(what);
     }
 
-    pub fn is_over_limit(&self) -> bool {
+    pub(crate) fn is_over_limit(&self) -> bool {
         self.is_over_limit
     }
 
-    pub fn add_cause(&mut self, what: String) {
+    pub(crate) fn add_cause(&mut self, what: String) {
         self.insert(Kind::Cause, what);
     }
 

@@ -172,7 +172,7 @@ impl LeaderCompleteness {
         self.log_ends.push(observed);
     }
 
-    pub fn finish_facts(
+    pub(crate) fn finish_facts(
         &self,
         cluster: &Cluster,
         votes: &Violations,
@@ -320,7 +320,7 @@ impl LeaderCompleteness {
     }
 
     /// The committed entries that a node persisted and then lost.
-    pub fn lost_and_committed(&self) -> impl Iterator<Item = &Lost> {
+    pub(crate) fn lost_and_committed(&self) -> impl Iterator<Item = &Lost> {
         self.lost.iter().filter(|it| it.is_committed)
     }
 

@@ -338,7 +338,8 @@ impl Invariants {
     }
 
     /// Keeps at most this many log entries (but at least 1,024) instead of [`ENTRIES_MAX`].
-    pub fn remembering(mut self, entries_max: u64) -> Invariants {
+    #[cfg(test)]
+    fn remembering(mut self, entries_max: u64) -> Invariants {
         self.entries_max = entries_max.max(1024);
         self.settle_every = SETTLE_EVERY.min(self.entries_max / 4);
         self

@@ -115,7 +115,7 @@ pub(super) struct NodeLog {
 impl NodeLog {
     /// The log at a `start` event. `before` is the previous incarnation's log, if known. `initial`
     /// is the initial configuration, if the cluster was bootstrapped from a snapshot.
-    pub fn from_start(
+    pub(crate) fn from_start(
         start: &Start,
         place: Place,
         (before, initial): (Option<&NodeLog>, Option<ConfigId>),
@@ -209,7 +209,7 @@ impl NodeLog {
     }
 
     /// Term and index of the last entry that is certainly durable; `None` if unknown.
-    pub fn durable_end(&self, table: &EntryTable) -> Option<(u64, u64)> {
+    pub(crate) fn durable_end(&self, table: &EntryTable) -> Option<(u64, u64)> {
         let last = self.durable_to.min(self.last()).min(self.may_end.unwrap_or(u64::MAX));
         if last <= self.base.idx {
             return match self.base.idx {
@@ -258,7 +258,7 @@ impl NodeLog {
     }
 
     /// The configuration in force at an index, if the log has that index.
-    pub fn config_at(&self, idx: u64, table: &EntryTable) -> Option<ConfigId> {
+    pub(crate) fn config_at(&self, idx: u64, table: &EntryTable) -> Option<ConfigId> {
         if idx == self.base.idx {
             return Some(self.base.config);
         }
@@ -287,7 +287,7 @@ impl NodeLog {
     }
 
     /// The log without its trailing entries of this term.
-    pub fn before_term(&self, term: u64, table: &EntryTable) -> LogView {
+    pub(crate) fn before_term(&self, term: u64, table: &EntryTable) -> LogView {
         let mut last = self.last();
         while last > self.base.idx
             && let Some(entry) = self.at(last)
@@ -301,7 +301,7 @@ impl NodeLog {
     }
 
     /// Whether the entries `1..=to_idx` are all configuration changes.
-    pub fn begins_with_changes(
+    pub(crate) fn begins_with_changes(
         &self,
         to_idx: u64,
         table: &EntryTable,
@@ -371,7 +371,7 @@ impl NodeLog {
 
     /// Resolves `may_end` at a `leader` event: if the event's last index equals `may_end`, the node
     /// did truncate its log there.
-    pub fn elected_at(&mut self, last: u64) {
+    pub(crate) fn elected_at(&mut self, last: u64) {
         if self.may_end.take() == Some(last) {
             self.remove_from(last.saturating_add(1));
         }
@@ -485,7 +485,7 @@ impl NodeLog {
     }
 
     /// Moves the base up to `floor`. Returns false if the log ends below `floor`.
-    pub fn forget_below(&mut self, floor: u64, table: &EntryTable) -> bool {
+    pub(crate) fn forget_below(&mut self, floor: u64, table: &EntryTable) -> bool {
         if floor > self.last() {
             return false;
         }

@@ -211,7 +211,7 @@ impl NodeState {
 
     /// Whether the node committed the change at `idx` before activating it; `None` if the node may
     /// merely be restoring the change from its log or a snapshot.
-    pub fn was_committed_first(&self, idx: u64) -> Option<bool> {
+    pub(crate) fn was_committed_first(&self, idx: u64) -> Option<bool> {
         let is_committed = idx <= self.commit;
         let is_new = idx > self.start_last || is_committed && idx > self.start_commit;
         (is_new && idx > self.snapshot).then_some(is_committed)

@@ -165,7 +165,7 @@ impl StateMachineSafety {
         self.commits.push(observed, coverage);
     }
 
-    pub fn finish_facts(&self, cluster: &Cluster, gaps: &Gaps) -> Judgement {
+    pub(crate) fn finish_facts(&self, cluster: &Cluster, gaps: &Gaps) -> Judgement {
         Judgement::new(Vec::from_iter(self.commits.judge(cluster)), gaps.clone())
     }
 

@@ -78,7 +78,7 @@ impl Streams {
     }
 
     /// Records that an event of the node could not be parsed.
-    pub fn note_unreadable(&mut self, node: NodeIndex) {
+    pub(crate) fn note_unreadable(&mut self, node: NodeIndex) {
         self.stream(node).has_gap = true;
     }
 

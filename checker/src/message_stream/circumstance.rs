@@ -25,12 +25,12 @@ pub(super) struct Circumstance<'a> {
 
 impl<'a> Circumstance<'a> {
     /// `update` removed the filter of each consumer that needed the message.
-    pub fn filter_removed(update: &'a Call<'a>) -> Self {
+    pub(crate) fn filter_removed(update: &'a Call<'a>) -> Self {
         let clause = "; an update had removed the filter of its consumer".to_owned();
         Circumstance { name: "filter removed", clause, call: Some(update) }
     }
 
-    pub fn no_copy() -> Self {
+    pub(crate) fn no_copy() -> Self {
         Circumstance { name: "no copy", clause: String::new(), call: None }
     }
 }
@@ -80,7 +80,7 @@ impl<'a> Sightings<'a> {
 
     /// Whether another subject was purged between the message's delivery to this consumer and
     /// `time`, and the consumer then acknowledged a later message.
-    pub fn subject_purged(
+    pub(crate) fn subject_purged(
         &self,
         name: &str,
         message: &Message<'a>,

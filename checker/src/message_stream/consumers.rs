@@ -103,7 +103,7 @@ impl<'a> Consumers<'a> {
         Ok(Consumers(all))
     }
 
-    pub fn may_have_acknowledged(&self, message: &Message<'_>, time: Time) -> bool {
+    pub(crate) fn may_have_acknowledged(&self, message: &Message<'_>, time: Time) -> bool {
         self.0.values().any(|it| it.may_have_acknowledged(message, time))
     }
 
@@ -113,14 +113,18 @@ impl<'a> Consumers<'a> {
     }
 
     /// The consumers for which the message is certainly outstanding.
-    pub fn awaiting(&self, message: &Message<'_>, time: Time) -> impl Iterator<Item = &'a str> {
+    pub(crate) fn awaiting(
+        &self,
+        message: &Message<'_>,
+        time: Time,
+    ) -> impl Iterator<Item = &'a str> {
         let exists = move |it: &Consumer| it.filters.iter().any(|it| it.call.start < time);
         self.0.iter().filter(move |it| exists(it.1) && it.1.awaits(message, time)).map(|it| *it.0)
     }
 
     /// If an update had removed the filter of every consumer that needs the message: one such
     /// update.
-    pub fn filter_removal(&self, message: &Message<'_>, time: Time) -> Option<&'a Call<'a>> {
+    pub(crate) fn filter_removal(&self, message: &Message<'_>, time: Time) -> Option<&'a Call<'a>> {
         let removal = |it: &Consumer<'a>| {
             let filtered = it.filters.iter().position(|it| !it.subjects.is_empty())?;
             let applies =

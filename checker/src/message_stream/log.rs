@@ -120,7 +120,7 @@ impl<'a> Log<'a> {
     }
 
     /// Checks that the order of sequence numbers is consistent with real time.
-    pub fn check_order(&self) -> Checked {
+    pub(crate) fn check_order(&self) -> Checked {
         let mut earliest: Option<&Message> = None;
         let mut inversions = Vec::new();
         for it in self.messages.values().rev() {
@@ -144,7 +144,7 @@ impl<'a> Log<'a> {
     }
 
     /// An upper bound on the unseen messages of a scope in `(after, up_to]`.
-    pub fn unseen_between(&self, scope: Scope<'a>, after: i64, up_to: i64) -> i64 {
+    pub(crate) fn unseen_between(&self, scope: Scope<'a>, after: i64, up_to: i64) -> i64 {
         let gaps =
             up_to.saturating_sub(after).max(0) - self.between(None, after, up_to).len() as i64;
         match self.has_strays {

@@ -114,7 +114,7 @@ impl<'a> Retention<'a> {
 
     /// Whether a message may have been removed by `time`. `last` is the stream's last sequence
     /// number, if known.
-    pub fn may_remove(&self, message: &Message<'a>, time: Time, last: Option<i64>) -> bool {
+    pub(crate) fn may_remove(&self, message: &Message<'a>, time: Time, last: Option<i64>) -> bool {
         let last = last.unwrap_or(i64::MAX).min(self.highest_possible(time));
         self.may_discard(message, time) || self.may_evict(message, last)
     }
@@ -136,7 +136,7 @@ impl<'a> Retention<'a> {
 
     /// Whether a message may have been removed while an older message of its subject remains.
     /// Purges and limits cannot cause this, because they remove the oldest messages first.
-    pub fn may_remove_alone(&self, message: &Message<'a>, time: Time) -> bool {
+    pub(crate) fn may_remove_alone(&self, message: &Message<'a>, time: Time) -> bool {
         self.config.expires
             || message.publish.expires
             || self.possible.deleted.get(&message.sequence).is_some_and(|it| it.0 < time)
@@ -148,7 +148,11 @@ impl<'a> Retention<'a> {
     }
 
     /// Whether an interest stream may have discarded a message because of a removed filter.
-    pub fn filter_removed(&self, message: &Message<'a>, time: Time) -> Option<Circumstance<'a>> {
+    pub(crate) fn filter_removed(
+        &self,
+        message: &Message<'a>,
+        time: Time,
+    ) -> Option<Circumstance<'a>> {
         let has_interest = self.config.policy == Policy::Interest;
         has_interest
             .then(|| self.consumers.filter_removal(message, time))?
@@ -156,7 +160,7 @@ impl<'a> Retention<'a> {
     }
 
     /// Whether a purge of another subject explains why no consumer has kept a message in the stream.
-    pub fn subject_purged(
+    pub(crate) fn subject_purged(
         &self,
         sightings: &Sightings<'a>,
         message: &Message<'a>,
@@ -179,7 +183,7 @@ impl<'a> Retention<'a> {
 
     /// Checks that the precondition of each stored publish held, and that retries were
     /// deduplicated.
-    pub fn check_publishes(&self, found: &mut Anomalies) {
+    pub(crate) fn check_publishes(&self, found: &mut Anomalies) {
         for it in self.log.messages.values() {
             let (sequence, publish) = (it.sequence, it.publish);
             if let Some(copy) = it.copy.map(|copy| &self.log.messages[&copy]) {

@@ -54,7 +54,7 @@ impl ModelKind {
     }
 
     /// The names of its operations, separated by commas.
-    pub const fn operation_names(self) -> &'static str {
+    pub(crate) const fn operation_names(self) -> &'static str {
         match self {
             ModelKind::CasRegister => "read, write, cas",
             ModelKind::MultiRegister => "txn",

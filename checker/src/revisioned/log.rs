@@ -41,7 +41,7 @@ impl<'a> Slot<'a> {
     }
 
     /// One of the gap's known puts whose value was observed, as its key and value.
-    pub fn observed_put(&self) -> Option<(&'a Key, &'a Data)> {
+    pub(crate) fn observed_put(&self) -> Option<(&'a Key, &'a Data)> {
         self.puts.keys().find_map(|(key, value)| Some((*key, (*value)?)))
     }
 }
@@ -158,7 +158,7 @@ impl<'a> Log<'a> {
     }
 
     /// The operation that is known to have created a revision.
-    pub fn writer_of(&self, revision: i64) -> Option<usize> {
+    pub(crate) fn writer_of(&self, revision: i64) -> Option<usize> {
         Some(self.slot(revision)?.writer?.operation)
     }
 
@@ -168,7 +168,7 @@ impl<'a> Log<'a> {
     }
 
     /// The revision of the first acknowledged put of `key` after `revision`, or `i64::MAX`.
-    pub fn next_put(&self, key: &str, revision: i64) -> i64 {
+    pub(crate) fn next_put(&self, key: &str, revision: i64) -> i64 {
         let is_put = |step: &Step| matches!(step, Step::Put { key: own, .. } if **own == *key);
         let puts = |call: &Call| call.results().any(|(step, _)| is_put(step));
         let mut later = self.slots.iter().skip_while(|slot| slot.revision <= revision);

@@ -175,7 +175,7 @@ impl<'a> Lookahead<'a> {
     }
 
     /// The number of gaps in the revisions `after + 1..=up_to`.
-    pub fn gaps_in(&self, after: i64, up_to: i64) -> i64 {
+    pub(crate) fn gaps_in(&self, after: i64, up_to: i64) -> i64 {
         let count = |revision| self.gaps.partition_point(|gap| *gap <= revision) as i64;
         count(up_to) - count(after)
     }
@@ -197,7 +197,7 @@ impl<'a> Lookahead<'a> {
     }
 
     /// The deficit of a key whose state is `cell` at `revision`.
-    pub fn deficit(&self, key: &Key, cell: Option<&Cell>, revision: i64) -> Option<Deficit> {
+    pub(crate) fn deficit(&self, key: &Key, cell: Option<&Cell>, revision: i64) -> Option<Deficit> {
         let version = cell.map_or(Some(0), |cell| cell.kv.version.filter(|_| cell.is_certain))?;
         let horizon = self.range_deletes.partition_point(|at| *at <= revision);
         let horizon = self.range_deletes.get(horizon).copied().unwrap_or(i64::MAX);

@@ -16,13 +16,13 @@ impl HighWater {
         HighWater::of_marks(calls.iter().filter_map(entry).collect())
     }
 
-    pub fn of_marks(mut marks: Vec<(u64, i64, usize)>) -> HighWater {
+    pub(crate) fn of_marks(mut marks: Vec<(u64, i64, usize)>) -> HighWater {
         marks.sort_unstable();
         marks.dedup_by(|later, earlier| later.1 <= earlier.1);
         HighWater(marks)
     }
 
-    pub fn of_responses(calls: &[Call]) -> HighWater {
+    pub(crate) fn of_responses(calls: &[Call]) -> HighWater {
         HighWater::new(calls, |call| Some((call.success()?.completed, call.reached()?)))
     }
 

@@ -84,7 +84,7 @@ pub(super) struct Leaks {
 
 impl Leaks {
     /// Whether the store may have been empty, with leaks among the writes that led to revision `start`.
-    pub fn may_reach(&self, start: i64, deadlines: &Deadlines) -> bool {
+    pub(crate) fn may_reach(&self, start: i64, deadlines: &Deadlines) -> bool {
         let (deadline, _) = deadlines.of(start);
         start - 1 <= self.writers.iter().filter(|invoked| **invoked < deadline).count() as i64
     }

@@ -173,12 +173,16 @@ impl StepResult {
         !self.may_be_truncated(limit) || self.kvs.last().is_some_and(|(last, _)| key <= last)
     }
 
-    pub fn may_be_truncated(&self, limit: Option<usize>) -> bool {
+    pub(crate) fn may_be_truncated(&self, limit: Option<usize>) -> bool {
         limit == Some(self.kvs.len()) && self.count != Some(self.kvs.len() as i64)
     }
 
     /// The first key that the range cannot return in any state, and the reason.
-    pub fn malformation(&self, span: &Span, limit: Option<usize>) -> Option<(&Key, &'static str)> {
+    pub(crate) fn malformation(
+        &self,
+        span: &Span,
+        limit: Option<usize>,
+    ) -> Option<(&Key, &'static str)> {
         let mut previous = None;
         for (at, (key, _)) in self.kvs.iter().enumerate() {
             if !span.contains(key) || limit == Some(at) {
@@ -204,7 +208,7 @@ impl Txn {
 
 impl Request {
     /// The keys that either branch puts.
-    pub fn keys_put(&self) -> impl Iterator<Item = &Key> {
+    pub(crate) fn keys_put(&self) -> impl Iterator<Item = &Key> {
         self.steps()
             .filter_map(|step| if let Step::Put { key, .. } = step { Some(key) } else { None })
     }
@@ -237,7 +241,7 @@ impl Request {
         }
     }
 
-    pub fn is_serializable(&self) -> bool {
+    pub(crate) fn is_serializable(&self) -> bool {
         self.txn().is_some_and(|txn| txn.is_serializable)
     }
 }
@@ -280,7 +284,7 @@ impl Call {
     /// Whether the call may have created a revision although no response proves it. This holds for
     /// indeterminate writes, and for revocations, whose response does not say whether keys were
     /// deleted.
-    pub fn may_fill_gap(&self) -> bool {
+    pub(crate) fn may_fill_gap(&self) -> bool {
         matches!(self.request, Request::Revoke(_))
             || self.response.is_none() && self.request.may_write()
     }
@@ -365,7 +369,7 @@ impl Watch {
     }
 
     /// The events of a revision, without those of excused keys.
-    pub fn checked_events(&self, revision: i64) -> impl Iterator<Item = &WatchEvent> {
+    pub(crate) fn checked_events(&self, revision: i64) -> impl Iterator<Item = &WatchEvent> {
         self.events_of(revision).iter().filter(|it| !self.excused.contains(&it.key))
     }
 
@@ -379,7 +383,7 @@ impl Watch {
 
     /// The first poll that reached `revision`, and the last poll that delivered an event with that
     /// revision, as operation indices.
-    pub fn polls_showing(&self, revision: i64) -> impl Iterator<Item = usize> {
+    pub(crate) fn polls_showing(&self, revision: i64) -> impl Iterator<Item = usize> {
         let reached = self.polls.iter().find(|poll| poll.reached >= revision);
         let delivered = self.polls.iter().rfind(|poll| {
             self.events[poll.events.clone()].iter().any(|event| event.revision == revision)

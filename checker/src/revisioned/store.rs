@@ -81,7 +81,7 @@ impl Cell {
     }
 
     /// Merges an observation into a cell. Returns the refined cell, or describes the contradiction.
-    pub fn unify(cell: Option<&Cell>, seen: &Kv) -> Result<Cell, Mismatch> {
+    pub(crate) fn unify(cell: Option<&Cell>, seen: &Kv) -> Result<Cell, Mismatch> {
         fn merge<T: Clone + PartialEq + Display>(
             name: &str,
             known: &Option<T>,
@@ -145,7 +145,7 @@ impl Store {
         }
     }
 
-    pub fn savepoint(&self) -> usize {
+    pub(crate) fn savepoint(&self) -> usize {
         self.undo.len()
     }
 

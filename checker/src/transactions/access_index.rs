@@ -102,7 +102,7 @@ impl AccessIndex<'_> {
     }
 
     /// The transaction's appended elements that some read observed.
-    pub fn elements_of(&self, transaction: u32) -> impl Iterator<Item = Version> + '_ {
+    pub(crate) fn elements_of(&self, transaction: u32) -> impl Iterator<Item = Version> + '_ {
         let steps = self.record.steps_of(transaction).iter();
         steps.filter_map(|step| match *step {
             Step::Append { element, .. } if self.is_read(element) => Some(element),
@@ -115,7 +115,7 @@ impl AccessIndex<'_> {
     }
 
     /// Whether `version` is known to be no newer than `than`, a version of the same key.
-    pub fn is_no_newer(&self, version: Version, than: Version) -> bool {
+    pub(crate) fn is_no_newer(&self, version: Version, than: Version) -> bool {
         let position =
             |order: &ListOrder, version: Version| order.positions.get(version as usize).copied();
         version == than

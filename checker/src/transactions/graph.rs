@@ -165,7 +165,7 @@ impl Graph {
     }
 
     /// A copy with only the edges that `keeps` accepts.
-    pub fn retaining(&self, keeps: impl Fn(Edge) -> bool) -> Graph {
+    pub(crate) fn retaining(&self, keeps: impl Fn(Edge) -> bool) -> Graph {
         let every = edge_filter((Dependencies::All, Order::Session));
         Graph::new(self.spans.clone(), |emit| {
             for from in self.nodes() {
@@ -184,7 +184,7 @@ impl Graph {
     }
 
     /// The indices of a node's outgoing edges.
-    pub fn edge_range(&self, node: Node) -> std::ops::Range<u32> {
+    pub(crate) fn edge_range(&self, node: Node) -> std::ops::Range<u32> {
         self.offsets[node as usize]..self.offsets[node as usize + 1]
     }
 

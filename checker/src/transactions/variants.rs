@@ -37,7 +37,7 @@ impl Instances {
 
     /// Marks the variants that precede their anomaly, and removes the others. The findings that
     /// decide the verdict are never variants.
-    pub fn fold_variants(mut self, assessment: &mut Assessment) {
+    pub(crate) fn fold_variants(mut self, assessment: &mut Assessment) {
         let Assessment { judgement, violations, omits_variants, .. } = assessment;
         let is_decisive = |name: &str| judgement.findings.iter().any(|it| it.name == name);
         self.0.sort_by_key(|(name, _)| !is_decisive(name));

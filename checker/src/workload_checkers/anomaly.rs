@@ -74,7 +74,7 @@ impl Anomalies {
     }
 
     /// Adds an anomaly even if its kind is listed, because it rests on other evidence.
-    pub fn push_again(&mut self, new: Anomaly) {
+    pub(crate) fn push_again(&mut self, new: Anomaly) {
         self.all.push(new);
     }
 

@@ -78,7 +78,7 @@ fn surplus<'a>(one: &'a [Json], other: &[Json]) -> Vec<&'a Json> {
 }
 
 /// The name in an element such as the line `name: value` gives.
-pub fn field_of_line(item: &Json) -> Option<&String> {
+pub(crate) fn field_of_line(item: &Json) -> Option<&String> {
     item.as_object().filter(|it| it.len() == 1)?.keys().next()
 }
 

@@ -42,7 +42,7 @@ pub use states::{
 pub const STOPPED: &str = "stopped";
 
 /// The kind of a `txn` with a write.
-pub const WRITING_TXN: &str = "txn that writes";
+pub(crate) const WRITING_TXN: &str = "txn that writes";
 
 /// The kind under which an operation's outcomes are counted: its `f`, except that transactions
 /// which write are a kind of their own.

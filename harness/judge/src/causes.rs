@@ -14,7 +14,7 @@ use super::signature::Signature;
 use super::{LOG_ALARMS, UNEXPECTED_EXIT};
 
 /// The stat that names the earliest violated check, if a node crashed later.
-pub const BEFORE_EXIT: &str = "violated_before_exit";
+pub(crate) const BEFORE_EXIT: &str = "violated_before_exit";
 
 /// An exit is recorded at most this long after it happened.
 pub const EXIT_DELAY_NS: u64 = 10_000_000;

@@ -89,12 +89,17 @@ impl Finding {
     }
 
     /// A finding that is one record, such as an exit.
-    pub fn of_record(check: &str, signature: Signature, reason: String, record: Json) -> Finding {
+    pub(crate) fn of_record(
+        check: &str,
+        signature: Signature,
+        reason: String,
+        record: Json,
+    ) -> Finding {
         Finding::new(check, signature, reason, Evidence::default()).with_details(record)
     }
 
     #[must_use]
-    pub fn with_details(self, details: Json) -> Finding {
+    pub(crate) fn with_details(self, details: Json) -> Finding {
         Finding { check: self.check.with_evidence(details), ..self }
     }
 
@@ -227,7 +232,7 @@ impl Findings {
 
     /// Sorts findings that cite one history, the earliest first.
     #[must_use]
-    pub fn sorted_by_line(mut self) -> Findings {
+    pub(crate) fn sorted_by_line(mut self) -> Findings {
         self.all.sort_by_cached_key(|it| it.line().unwrap_or(u64::MAX));
         self
     }
@@ -296,7 +301,7 @@ impl Checked {
         if let Checked::Violated(found) = self { &found.all } else { &[] }
     }
 
-    pub fn findings_mut(&mut self) -> &mut [Finding] {
+    pub(crate) fn findings_mut(&mut self) -> &mut [Finding] {
         if let Checked::Violated(found) = self { &mut found.all } else { &mut [] }
     }
 

@@ -22,7 +22,7 @@ pub const ABORT: u32 = 14;
 /// Code 20: the key does not exist. Definite, and an observation of the state.
 pub const KEY_DOES_NOT_EXIST: u32 = 20;
 /// Code 21: the key already exists. Definite.
-pub const KEY_ALREADY_EXISTS: u32 = 21;
+pub(crate) const KEY_ALREADY_EXISTS: u32 = 21;
 /// Code 22: a compare-and-set found another value. Definite, and an observation of the state.
 pub const PRECONDITION_FAILED: u32 = 22;
 /// Code 30: a transaction was aborted by a conflict. Definite.

@@ -39,7 +39,7 @@ impl Purpose {
 
 /// Reusable allocations for the events of a batch.
 #[derive(Debug, Default)]
-pub struct EventBuffers {
+pub(crate) struct EventBuffers {
     pub events: Vec<Timed>,
     pub plain: PlainEvents,
 }

@@ -83,7 +83,7 @@ impl<R: BufRead> EdnReader<R> {
     }
 
     /// The next event's form and the line on which it begins; `None` at the end.
-    pub fn next_form(&mut self) -> Result<Option<(u64, Form)>, EdnError> {
+    pub(crate) fn next_form(&mut self) -> Result<Option<(u64, Form)>, EdnError> {
         loop {
             self.form_bytes = 0;
             self.skip_blank()?;

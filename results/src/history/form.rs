@@ -21,7 +21,7 @@ impl Form {
     ///
     /// # Errors
     /// The form contains a [`Form::Unreadable`] or a malformed ordered map.
-    pub fn into_value(self) -> Result<Value, String> {
+    pub(crate) fn into_value(self) -> Result<Value, String> {
         let all = |items: Vec<Form>| items.into_iter().map(Form::into_value);
         Ok(match self {
             Form::Atom(value) => value,

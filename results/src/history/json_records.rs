@@ -146,7 +146,7 @@ impl<R: BufRead> JsonRecords<R> {
     }
 
     /// The next object and its line; `None` at the end.
-    pub fn next_record(&mut self) -> Result<Option<(u64, RawRecord<'_>)>, ReadError> {
+    pub(crate) fn next_record(&mut self) -> Result<Option<(u64, RawRecord<'_>)>, ReadError> {
         loop {
             let Some(byte) = self.peek()? else {
                 return match self.position {

@@ -39,7 +39,7 @@ fn is_send_or_poll(step: &Value) -> bool {
 
 impl Fields<'_> {
     /// Builds the event, extracting its key according to `keys`.
-    pub fn into_event(mut self, line: u64, keys: KeyLayout, intern: &mut Interner) -> Timed {
+    pub(crate) fn into_event(mut self, line: u64, keys: KeyLayout, intern: &mut Interner) -> Timed {
         match keys {
             KeyLayout::Fields => {}
             KeyLayout::Tuples => self.split(),

@@ -60,7 +60,7 @@ impl<R> Recording<R> {
     }
 
     /// Starts the next record, of which the parser has `buffered` bytes already.
-    pub fn begin_record(&mut self, buffered: usize) {
+    pub(crate) fn begin_record(&mut self, buffered: usize) {
         self.start = self.bytes.len().saturating_sub(buffered);
     }
 

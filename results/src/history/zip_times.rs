@@ -31,7 +31,7 @@ impl Archive {
         Archive { file, masked: BTreeSet::new() }
     }
 
-    pub fn without_timestamps(mut file: File) -> io::Result<Archive> {
+    pub(crate) fn without_timestamps(mut file: File) -> io::Result<Archive> {
         let start = file.metadata()?.len().saturating_sub(TAIL_BYTES_MAX);
         let mut tail = Vec::new();
         file.seek(SeekFrom::Start(start))?;

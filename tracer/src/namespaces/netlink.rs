@@ -116,7 +116,7 @@ pub fn set_link_up(name: &str) -> nix::Result<()> {
 }
 
 /// Sets these `IFF_*` flags, and keeps the others.
-pub fn set_link_flags(name: &str, flags: i32) -> nix::Result<()> {
+pub(crate) fn set_link_flags(name: &str, flags: i32) -> nix::Result<()> {
     rtnetlink(libc::RTM_NEWLINK, 0, &ifinfomsg(if_nametoindex(name)?, flags))
 }
 
@@ -126,12 +126,12 @@ fn set_link_attribute(name: &str, kind: u16, value: &[u8]) -> nix::Result<()> {
 }
 
 /// Sets a link's hardware address.
-pub fn set_mac_address(name: &str, address: [u8; 6]) -> nix::Result<()> {
+pub(crate) fn set_mac_address(name: &str, address: [u8; 6]) -> nix::Result<()> {
     set_link_attribute(name, libc::IFLA_ADDRESS, &address)
 }
 
 /// Disables the IPv6 link-local address of a link. The link must still be down.
-pub fn disable_autoconfiguration(name: &str) -> nix::Result<()> {
+pub(crate) fn disable_autoconfiguration(name: &str) -> nix::Result<()> {
     let mode = encode(&[], &[(IFLA_INET6_ADDR_GEN_MODE, &[IN6_ADDR_GEN_MODE_NONE])])?;
     let families = encode(&[], &[(libc::AF_INET6 as u16, &mode)])?;
     match set_link_attribute(name, libc::IFLA_AF_SPEC, &families) {
@@ -147,7 +147,7 @@ pub fn add_address(name: &str, address: Ipv4Addr, prefix_length: u8) -> nix::Res
 }
 
 /// Adds an address whose prefix stays unreachable.
-pub fn add_address_without_route(
+pub(crate) fn add_address_without_route(
     name: &str,
     address: Ipv4Addr,
     prefix_length: u8,

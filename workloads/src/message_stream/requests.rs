@@ -143,7 +143,7 @@ impl Mix {
     }
 
     /// A request for one of [`kinds`] on `subject`, and whether it is of that kind.
-    pub fn named_request(
+    pub(crate) fn named_request(
         &self,
         (name, subject): (&str, Option<&str>),
         view: &mut StreamView,

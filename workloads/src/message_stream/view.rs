@@ -59,7 +59,7 @@ impl StreamView {
         StreamView { config, ..StreamView::default() }
     }
 
-    pub fn live_consumers(&self) -> impl Iterator<Item = (&String, &ConsumerView)> {
+    pub(crate) fn live_consumers(&self) -> impl Iterator<Item = (&String, &ConsumerView)> {
         self.consumers.iter().filter(|(_, it)| it.stage == Stage::Live)
     }
 
@@ -134,7 +134,7 @@ impl StreamView {
 
     /// Completes the retries, appends a last message, scans each replica up to it, and drains each
     /// consumer. `fresh` is an unused value.
-    pub fn final_request(&self, nodes: &[NodeId], fresh: i64) -> Option<Request> {
+    pub(crate) fn final_request(&self, nodes: &[NodeId], fresh: i64) -> Option<Request> {
         if !self.is_fenced {
             let marker = json!({ "subject": "end", "value": fresh });
             return Some(("fence", self.retries.first().cloned().unwrap_or(marker)));

@@ -96,13 +96,13 @@ impl StoreView {
         self.revision.max(self.oldest())
     }
 
-    pub fn ends_with_new_delete(&self) -> bool {
+    pub(crate) fn ends_with_new_delete(&self) -> bool {
         self.deleted == self.revision && self.deleted > self.compacted
     }
 
     /// Draws a revision, biased towards edge cases: the compacted revision, the latest delete, the
     /// current revision and future revisions.
-    pub fn any_revision(&self, draw: &mut Draw) -> u64 {
+    pub(crate) fn any_revision(&self, draw: &mut Draw) -> u64 {
         let (oldest, newest) = (self.oldest(), self.newest());
         match draw.below(10) {
             0 => (oldest - 1).max(1),

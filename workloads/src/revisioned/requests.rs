@@ -72,7 +72,7 @@ impl Keyspace {
         json!({ "key": self.key(&GROUPS, draw), "value": fresh })
     }
 
-    pub fn leased_put(self, fresh: u64, lease: u64, draw: &mut Draw) -> Json {
+    pub(crate) fn leased_put(self, fresh: u64, lease: u64, draw: &mut Draw) -> Json {
         json!({ "key": self.key(&[LEASED], draw), "value": fresh, "lease": lease })
     }
 
@@ -99,7 +99,7 @@ impl Keyspace {
     /// A transaction that reads at `revision`, and perhaps puts a value. No other request writes
     /// under the put's prefix, so a put that should have been rejected stays visible to later
     /// reads.
-    pub fn old_txn(self, revision: u64, value: Option<u64>, draw: &mut Draw) -> Json {
+    pub(crate) fn old_txn(self, revision: u64, value: Option<u64>, draw: &mut Draw) -> Json {
         let mut steps = self.branch(false, "", draw);
         steps[0]["revision"] = revision.into();
         steps.extend(

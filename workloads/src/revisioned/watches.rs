@@ -81,7 +81,7 @@ impl Watches {
     }
 
     /// A request that polls or resumes a stream on all keys.
-    pub fn poll_tail(&mut self, nodes: &[NodeId], draw: &mut Draw) -> Option<Json> {
+    pub(crate) fn poll_tail(&mut self, nodes: &[NodeId], draw: &mut Draw) -> Option<Json> {
         let at = (0..TAILS).find(|at| !self.slots[*at].is_busy)?;
         let slot = &mut self.slots[at];
         slot.is_busy = true;

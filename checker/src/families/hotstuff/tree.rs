@@ -60,7 +60,7 @@ impl<'a> Tree<'a> {
     /// The block's grandparent, if the parent was certified in `view - 1` and the grandparent in
     /// `view - 2`. A vote for the block in `view` then locks the grandparent, and a QC for the
     /// block in `view` commits the grandparent.
-    pub fn head_of_chain(
+    pub(crate) fn head_of_chain(
         &self,
         mut block: &'a str,
         view: u64,

@@ -32,7 +32,7 @@ impl<'a> Vote<'a> {
         Ok(Vote { height: event.number("slot")?, round: event.head.term, block })
     }
 
-    pub fn shown_block(self) -> String {
+    pub(crate) fn shown_block(self) -> String {
         clipped(self.block.unwrap_or("nil"))
     }
 }

@@ -22,7 +22,7 @@ impl PendingChange {
     }
 
     /// Whether these replicas commit an entry under the `latest` voters.
-    pub fn can_commit(self, latest: Configuration, holders: u64, cluster: &Cluster) -> bool {
+    pub(crate) fn can_commit(self, latest: Configuration, holders: u64, cluster: &Cluster) -> bool {
         if cluster.can_commit(latest, holders) {
             return true;
         }

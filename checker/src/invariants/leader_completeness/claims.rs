@@ -46,7 +46,7 @@ impl Claims {
     }
 
     /// An event which shows that this index was committed in this term.
-    pub fn covering(&self, term: u64, idx: u64) -> Option<Place> {
+    pub(crate) fn covering(&self, term: u64, idx: u64) -> Option<Place> {
         self.0.get(&term).filter(|it| it.0.idx >= idx).map(|it| it.1)
     }
 }

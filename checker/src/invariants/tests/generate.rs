@@ -226,12 +226,12 @@ impl Raft {
     }
 
     /// Enables a seeded bug: from now on, voters do not compare logs.
-    pub fn vote_for_any_log(&mut self) {
+    pub(crate) fn vote_for_any_log(&mut self) {
         self.votes_for_any_log = true;
     }
 
     /// Makes candidates encode their node number in their next term.
-    pub fn order_leaders_by_node(&mut self) {
+    pub(crate) fn order_leaders_by_node(&mut self) {
         self.orders_leaders_by_node = true;
     }
 
@@ -240,7 +240,7 @@ impl Raft {
         self.nodes.iter().map(|node| node.items.clone()).collect()
     }
 
-    pub fn items_of(&self, node: usize) -> &[TraceItem] {
+    pub(crate) fn items_of(&self, node: usize) -> &[TraceItem] {
         &self.nodes[node].items
     }
 

@@ -64,7 +64,7 @@ impl Nodes {
         self
     }
 
-    pub fn without_voters(&mut self) -> &mut Nodes {
+    pub(crate) fn without_voters(&mut self) -> &mut Nodes {
         self.voters.clear();
         self
     }
@@ -118,7 +118,7 @@ impl Nodes {
         self.event(node, term, start)
     }
 
-    pub fn start_all(&mut self) -> &mut Nodes {
+    pub(crate) fn start_all(&mut self) -> &mut Nodes {
         for node in 1..=self.nodes.len() {
             self.start(node);
         }
@@ -129,7 +129,7 @@ impl Nodes {
         self.restart_applied(node, 0)
     }
 
-    pub fn restart_applied(&mut self, node: usize, applied: u64) -> &mut Nodes {
+    pub(crate) fn restart_applied(&mut self, node: usize, applied: u64) -> &mut Nodes {
         let state = &mut self.nodes[node - 1];
         state.incarnation += 1;
         state.seq = 0;
@@ -143,14 +143,24 @@ impl Nodes {
     }
 
     /// A restart that recovers this term and vote.
-    pub fn restart_hard(&mut self, node: usize, term: u64, vote: Option<usize>) -> &mut Nodes {
+    pub(crate) fn restart_hard(
+        &mut self,
+        node: usize,
+        term: u64,
+        vote: Option<usize>,
+    ) -> &mut Nodes {
         let state = &mut self.nodes[node - 1];
         (state.term, state.vote) = (term, (term, vote));
         self.restart(node)
     }
 
     /// A restart that recovers the whole log, and a snapshot with this last index and term.
-    pub fn restart_beside_snapshot(&mut self, node: usize, idx: u64, snap_term: u64) -> &mut Nodes {
+    pub(crate) fn restart_beside_snapshot(
+        &mut self,
+        node: usize,
+        idx: u64,
+        snap_term: u64,
+    ) -> &mut Nodes {
         self.restart(node);
         let Some(TraceItem::Event(event)) = self.nodes[node - 1].items.last_mut() else { panic!() };
         let TraceKind::Start(start) = &mut event.kind else { panic!() };
@@ -159,7 +169,7 @@ impl Nodes {
     }
 
     /// Skips a sequence number, so that the trace has a gap.
-    pub fn skip_seq(&mut self, node: usize) -> &mut Nodes {
+    pub(crate) fn skip_seq(&mut self, node: usize) -> &mut Nodes {
         self.nodes[node - 1].seq += 1;
         self
     }
@@ -221,12 +231,18 @@ impl Nodes {
     }
 
     /// A follower learns a commit index from a leader.
-    pub fn commit_from(&mut self, node: usize, term: u64, leader: usize, idx: u64) -> &mut Nodes {
+    pub(crate) fn commit_from(
+        &mut self,
+        node: usize,
+        term: u64,
+        leader: usize,
+        idx: u64,
+    ) -> &mut Nodes {
         self.event(node, term, Commit { idx, src: name(leader), matched: BTreeMap::new() })
     }
 
     /// Appends an entry of the given kind, such as `cfg` or `noop`.
-    pub fn append_kind(&mut self, node: usize, term: u64, kind: &str) -> &mut Nodes {
+    pub(crate) fn append_kind(&mut self, node: usize, term: u64, kind: &str) -> &mut Nodes {
         self.append(node, term, &[term]);
         let state = &mut self.nodes[node - 1];
         let last = state.last();
@@ -238,7 +254,7 @@ impl Nodes {
     }
 
     /// Appends an entry with this hash, regardless of the log's contents.
-    pub fn append_raw(
+    pub(crate) fn append_raw(
         &mut self,
         node: usize,
         term: u64,
@@ -340,14 +356,14 @@ impl Nodes {
     }
 
     /// Applies the entry at `idx` of the node's log.
-    pub fn apply_own(&mut self, node: usize, idx: u64) -> &mut Nodes {
+    pub(crate) fn apply_own(&mut self, node: usize, idx: u64) -> &mut Nodes {
         let state = &self.nodes[node - 1];
         let (entry_term, ch) = state.log[usize::try_from(idx - state.base.0 - 1).unwrap()];
         let apply = Apply { idx, entry_term, ch, req: None, result: Default::default() };
         self.event(node, self.nodes[node - 1].term, apply)
     }
 
-    pub fn apply_request(
+    pub(crate) fn apply_request(
         &mut self,
         node: usize,
         idx: u64,
@@ -362,7 +378,7 @@ impl Nodes {
         self
     }
 
-    pub fn apply_duplicate(
+    pub(crate) fn apply_duplicate(
         &mut self,
         node: usize,
         idx: u64,
@@ -387,11 +403,23 @@ impl Nodes {
         self.event(node, term, Snap { op: "take".into(), idx, snap_term, ch, sm_hash, cfg })
     }
 
-    pub fn take_raw(&mut self, node: usize, idx: u64, snap_term: u64, ch: u64) -> &mut Nodes {
+    pub(crate) fn take_raw(
+        &mut self,
+        node: usize,
+        idx: u64,
+        snap_term: u64,
+        ch: u64,
+    ) -> &mut Nodes {
         self.snap(node, "take", idx, snap_term, ch)
     }
 
-    pub fn install_raw(&mut self, node: usize, idx: u64, snap_term: u64, ch: u64) -> &mut Nodes {
+    pub(crate) fn install_raw(
+        &mut self,
+        node: usize,
+        idx: u64,
+        snap_term: u64,
+        ch: u64,
+    ) -> &mut Nodes {
         self.snap(node, "install", idx, snap_term, ch)
     }
 

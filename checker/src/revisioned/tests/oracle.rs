@@ -249,7 +249,7 @@ pub fn generate(
 }
 
 /// Whether some order of a generated history's requests produces its responses and events.
-pub fn is_legal(ops: &[Op]) -> bool {
+pub(crate) fn is_legal(ops: &[Op]) -> bool {
     let (watch, requests) = ops.split_last().unwrap();
     extends(&Naive::new(), &requests.iter().collect::<Vec<_>>(), watch)
 }
@@ -310,7 +310,7 @@ pub fn corrupt(json: &mut Json, random: &mut Random) {
 
 /// A history of three replicas, of which only the one that answers a transaction executes its ranges.
 /// If it refuses one, the others still apply the writes, as in etcd 3.6.
-pub fn generate_fork(random: &mut Random, count: usize) -> Vec<Op> {
+pub(crate) fn generate_fork(random: &mut Random, count: usize) -> Vec<Op> {
     let mut replicas = [(); 3].map(|()| Naive::new());
     let mut ops = Vec::new();
     for id in 1..=count {

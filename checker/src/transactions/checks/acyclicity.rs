@@ -137,7 +137,7 @@ impl<'a> Cycles<'a> {
         self.violate(class) || self.unproved.contains(&class)
     }
 
-    pub fn is_refuted(&self, class: CycleClass) -> bool {
+    pub(crate) fn is_refuted(&self, class: CycleClass) -> bool {
         self.refuted.iter().any(|it| is_within(it.class, class))
     }
 }

@@ -515,7 +515,7 @@ impl Record {
         self.keys.iter().find(|key| key.longest.is_some())
     }
 
-    pub fn excludes_reads(&self, transaction: u32) -> bool {
+    pub(crate) fn excludes_reads(&self, transaction: u32) -> bool {
         self.transactions[transaction as usize].excluded != Excluded::Nothing
     }
 
@@ -540,7 +540,7 @@ impl Record {
         code.map_or(Value::Null, |code| self.codes.value(*code))
     }
 
-    pub fn keys_written(&self, transaction: u32) -> impl Iterator<Item = u32> {
+    pub(crate) fn keys_written(&self, transaction: u32) -> impl Iterator<Item = u32> {
         let steps = self.steps_of(transaction).iter();
         steps.filter(|step| matches!(step, Step::Append { .. })).map(|step| step.key())
     }
@@ -550,7 +550,7 @@ impl Record {
     }
 
     /// All steps, with their transactions.
-    pub fn all_steps(&self) -> impl Iterator<Item = (Step, u32)> {
+    pub(crate) fn all_steps(&self) -> impl Iterator<Item = (Step, u32)> {
         let transactions = 0..self.transactions.len() as u32;
         transactions.flat_map(|one| self.steps_of(one).iter().map(move |step| (*step, one)))
     }

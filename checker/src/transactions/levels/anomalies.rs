@@ -2,7 +2,7 @@
 
 use super::definition::Definition;
 use super::isolation::Isolation;
-use super::level::{Dependencies, Level};
+use super::level::Dependencies;
 use crate::transactions::history::codes::Code;
 
 /// A non-cycle anomaly, named as in Elle.
@@ -59,11 +59,6 @@ impl Anomaly {
             Anomaly::FuzzyRead => "fuzzy-read",
             Anomaly::LostUpdate => "lost-update",
         }
-    }
-
-    /// Whether a level proscribes the anomaly.
-    pub fn is_forbidden_by(self, level: Level) -> bool {
-        self.is_forbidden(level.into())
     }
 
     pub(crate) fn is_forbidden(self, level: Isolation) -> bool {

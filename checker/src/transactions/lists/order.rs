@@ -190,7 +190,7 @@ impl<'a> Lists<'a> {
     }
 
     /// A transaction that read one of this transaction's appends.
-    pub fn reader_of(&self, transaction: u32) -> Option<u32> {
+    pub(crate) fn reader_of(&self, transaction: u32) -> Option<u32> {
         self.record.steps_of(transaction).iter().find_map(|step| match *step {
             Step::Append { key, element } if self.positions[element as usize] != UNREAD => {
                 let branch = self.orders[key as usize].branch;
@@ -210,7 +210,7 @@ impl<'a> Lists<'a> {
     }
 
     /// The dependency graph, with additional edges.
-    pub fn graph_and(&self, more: &[Edge]) -> Graph {
+    pub(crate) fn graph_and(&self, more: &[Edge]) -> Graph {
         let spans = self.record.transactions.iter().zip(&self.took_effect);
         let spans = spans.map(|(one, took_effect)| match took_effect {
             true => Span { began: one.began, ended: one.ended },

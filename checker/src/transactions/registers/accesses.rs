@@ -100,7 +100,7 @@ impl<'a> Registers<'a> {
     }
 
     /// The version that a step read, unless the reader wrote it.
-    pub fn external_read(&self, reader: u32, step: Step) -> Option<Access> {
+    pub(crate) fn external_read(&self, reader: u32, step: Step) -> Option<Access> {
         let Step::ReadRegister { key, slot } = step else { return None };
         let version = self.version(key, slot).filter(|_| !self.record.excludes_reads(reader))?;
         (self.writer(version) != Some(reader)).then_some(Access { key, version })
@@ -140,11 +140,11 @@ impl<'a> Registers<'a> {
         &self.all_writes[self.writes[at] as usize..self.writes[at + 1] as usize]
     }
 
-    pub fn reads_of(&self, (one, part): Action) -> &[Access] {
+    pub(crate) fn reads_of(&self, (one, part): Action) -> &[Access] {
         if part == Part::Writes { &[] } else { self.reads(one) }
     }
 
-    pub fn writes_of(&self, (one, part): Action) -> &[Access] {
+    pub(crate) fn writes_of(&self, (one, part): Action) -> &[Access] {
         if part == Part::Reads { &[] } else { self.writes(one) }
     }
 

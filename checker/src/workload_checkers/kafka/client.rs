@@ -68,7 +68,7 @@ impl<'a> Client<'a> {
         }
     }
 
-    pub fn is_subscribed(&self) -> bool {
+    pub(crate) fn is_subscribed(&self) -> bool {
         self.assignment.as_ref().is_some_and(|(request, _)| &*request.operation.f == "subscribe")
     }
 

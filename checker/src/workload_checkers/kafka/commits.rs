@@ -28,7 +28,7 @@ impl Commits {
 
     /// Finds an offset that was reported as committed, but exceeds every commit invoked before the
     /// report. Some systems store the next offset to read, so an excess of 1 is allowed.
-    pub fn beyond_commits(&self) -> Option<Anomaly> {
+    pub(crate) fn beyond_commits(&self) -> Option<Anomaly> {
         let mut commits = self.commits.clone();
         commits.sort_unstable();
         let mut greatest = None;

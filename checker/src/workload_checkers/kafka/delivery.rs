@@ -39,7 +39,7 @@ impl<'a, 'b> Delivery<'a, 'b> {
     /// Finds messages that no consumer received, although a consumer that tracks its own position
     /// polled beyond them. `timed_out` lists the keys with an indeterminate poll, which may have
     /// consumed the message and committed its offset.
-    pub fn check_lost(
+    pub(crate) fn check_lost(
         &mut self,
         timed_out: &FxHashSet<&str>,
         found: &mut Anomalies,
@@ -86,7 +86,7 @@ impl<'a, 'b> Delivery<'a, 'b> {
     }
 
     /// Finds messages that a client's final poll should have returned.
-    pub fn check_unseen(
+    pub(crate) fn check_unseen(
         &self,
         final_polls: &[&'a Request],
         has_settled: HasSettled<'_>,

@@ -133,7 +133,7 @@ impl<'a> Logs<'a> {
 
     /// Checks that every polled message was committed earlier by another transaction, and that wr
     /// edges form no cycle (G1c).
-    pub fn check_origins(&self, found: &mut Anomalies) {
+    pub(crate) fn check_origins(&self, found: &mut Anomalies) {
         let mut read_from = vec![Vec::new(); self.requests.len()];
         for (at, poll) in self.requests.iter().enumerate() {
             for (key, _, message) in poll.polled() {

@@ -14,11 +14,11 @@ use results::assertions::{SDK_DIR, library_file, sdk_files};
 /// `voidstar.c`, compiled.
 pub const LIBRARY: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/libvoidstar.so"));
 /// The variable that names the library's output file.
-pub const LIBRARY_OUTPUT: &str = "WHITEWATER_SDK_OUTPUT";
+pub(crate) const LIBRARY_OUTPUT: &str = "WHITEWATER_SDK_OUTPUT";
 /// The library's output file if that variable is unset.
-pub const LIBRARY_OUTPUT_LINK: &str = "/dev/.whitewater-sdk";
+pub(crate) const LIBRARY_OUTPUT_LINK: &str = "/dev/.whitewater-sdk";
 /// The variable that names the output file of SDKs that do not use the library.
-pub const LOCAL_OUTPUT: &str = "ANTITHESIS_SDK_LOCAL_OUTPUT";
+pub(crate) const LOCAL_OUTPUT: &str = "ANTITHESIS_SDK_LOCAL_OUTPUT";
 
 pub const STOP_FAULTS: &str = "ANTITHESIS_STOP_FAULTS";
 /// The file name of the program that [`STOP_FAULTS`] names.
@@ -60,7 +60,7 @@ pub fn prepare(
 }
 
 /// Whether any incarnation with output files in `dir` has signalled `setup_complete`.
-pub fn has_signalled_setup(dir: &Path) -> bool {
+pub(crate) fn has_signalled_setup(dir: &Path) -> bool {
     has_written(dir, &["\"antithesis_setup\""])
 }
 

@@ -56,7 +56,11 @@ pub fn finish_within(command: Command, limit: Duration) -> Result<Output, String
 ///
 /// # Errors
 /// The command cannot be spawned, or times out.
-pub fn finish_watched(command: Command, limit: Duration, watch: Watch) -> Result<Output, String> {
+pub(crate) fn finish_watched(
+    command: Command,
+    limit: Duration,
+    watch: Watch,
+) -> Result<Output, String> {
     finish(command, limit, false, watch)
 }
 
@@ -64,7 +68,7 @@ pub fn finish_watched(command: Command, limit: Duration, watch: Watch) -> Result
 ///
 /// # Errors
 /// The command cannot be spawned, or times out.
-pub fn finish_group_within(mut command: Command, limit: Duration) -> Result<Output, String> {
+pub(crate) fn finish_group_within(mut command: Command, limit: Duration) -> Result<Output, String> {
     command.process_group(0);
     finish(command, limit, true, &mut |_| ())
 }
@@ -132,7 +136,7 @@ fn wait_for_exit(
 const CAPTURE_BYTES_MAX: usize = 64 << 20;
 
 /// The output of a pipe, captured by a background thread.
-pub struct CapturedOutput {
+pub(crate) struct CapturedOutput {
     bytes: Arc<Mutex<Vec<u8>>>,
     eof: Receiver<()>,
 }

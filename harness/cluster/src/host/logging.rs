@@ -24,7 +24,7 @@ thread_local! {
 
 /// The environment variable with the log filter: a comma-separated list of `LEVEL` or
 /// `TARGET=LEVEL`. The default is `info`.
-pub const FILTER_VARIABLE: &str = "WHITEWATER_LOG";
+pub(crate) const FILTER_VARIABLE: &str = "WHITEWATER_LOG";
 
 /// Installs the global subscriber.
 pub fn start() {

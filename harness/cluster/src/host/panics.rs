@@ -15,7 +15,7 @@ thread_local! {
 
 /// Calls a library that panics on some input. Returns `None` after a panic, which is neither printed
 /// nor recorded.
-pub fn catch_quietly<T>(call: impl FnOnce() -> T) -> Option<T> {
+pub(crate) fn catch_quietly<T>(call: impl FnOnce() -> T) -> Option<T> {
     IS_EXPECTED.set(true);
     let result = catch_unwind(AssertUnwindSafe(call));
     IS_EXPECTED.set(false);

@@ -213,7 +213,11 @@ impl Plan {
     }
 
     /// Like [`Plan::new`], with descriptive parameters such as the sides of a partition.
-    pub fn with_notes(targets: Vec<NodeId>, notes: Map<String, Json>, action: FaultAction) -> Plan {
+    pub(crate) fn with_notes(
+        targets: Vec<NodeId>,
+        notes: Map<String, Json>,
+        action: FaultAction,
+    ) -> Plan {
         let mut params = notes;
         params.extend(action.params().encode());
         Plan { targets, params, action }

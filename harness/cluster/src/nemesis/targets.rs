@@ -38,7 +38,7 @@ pub fn names(view: &View<'_>, nodes: &[usize]) -> Vec<NodeId> {
 }
 
 /// All directed links between nodes, provided that two nodes are awake.
-pub fn peer_links(view: &View<'_>) -> Result<Vec<(usize, usize)>, Skip> {
+pub(crate) fn peer_links(view: &View<'_>) -> Result<Vec<(usize, usize)>, Skip> {
     let n = view.nodes.len();
     if (0..n).filter(|&node| is_awake(view, node)).count() < 2 {
         return Err(Skip("fewer than two nodes are up and awake".into()));

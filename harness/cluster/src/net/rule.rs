@@ -78,7 +78,7 @@ impl CompiledRules {
     /// Like [`CompiledRules::decide`], with the draws keyed by `counter`.
     ///
     /// A block takes precedence over a drop, and a drop over everything else. Delays add up.
-    pub fn decide_by(&self, counter: u64, message: u64, now_ns: u64) -> Fate {
+    pub(crate) fn decide_by(&self, counter: u64, message: u64, now_ns: u64) -> Fate {
         if let Some(fault) = self.blocked_by() {
             return match self.delivery {
                 Delivery::Lossy => Fate::Drop { fault },
@@ -161,23 +161,23 @@ impl CompiledRules {
     }
 
     /// The first fault that blocks the link.
-    pub fn blocked_by(&self) -> Option<FaultId> {
+    pub(crate) fn blocked_by(&self) -> Option<FaultId> {
         self.first(|effect| matches!(effect, Effect::Block))
     }
 
     /// The first fault that cuts the link's connections.
-    pub fn cut_by(&self) -> Option<FaultId> {
+    pub(crate) fn cut_by(&self) -> Option<FaultId> {
         self.first(|effect| matches!(effect, Effect::Cut))
     }
 
     /// The first fault that intercepts the link's key exchanges.
-    pub fn intercepted_by(&self) -> Option<FaultId> {
+    pub(crate) fn intercepted_by(&self) -> Option<FaultId> {
         self.first(|effect| matches!(effect, Effect::Intercept))
     }
 
     /// The first fault that withholds a message. `kind` returns the message's type, and is called
     /// only if a rule needs the type.
-    pub fn withheld_by<'a>(&self, kind: impl Fn() -> Option<&'a str>) -> Option<FaultId> {
+    pub(crate) fn withheld_by<'a>(&self, kind: impl Fn() -> Option<&'a str>) -> Option<FaultId> {
         self.first(|effect| match effect {
             Effect::Withhold { types: "" } => true,
             Effect::Withhold { types } => {

@@ -29,7 +29,7 @@ struct Pool {
 
 /// Like [`serve`], with requests from `lines`. A new thread is expensive under the tracer, but
 /// `reuses_threads` would move the schedules of saved seeds.
-pub fn serve_lines(
+pub(crate) fn serve_lines(
     lines: impl Iterator<Item = String>,
     reuses_threads: bool,
     answer: impl Fn(&str, &Json) -> Json + Send + Sync + 'static,
@@ -93,13 +93,13 @@ pub fn text_of(bytes: &[u8]) -> String {
 }
 
 /// The body of an error reply.
-pub fn error_reply(code: u32, text: &str) -> Json {
+pub(crate) fn error_reply(code: u32, text: &str) -> Json {
     json!({ "type": "error", "code": code, "text": text })
 }
 
 /// The error reply for an I/O error. Only a refused connection is a definite failure; after any
 /// other error, the outcome is indeterminate.
-pub fn io_error_reply(address: &str, error: &std::io::Error) -> Json {
+pub(crate) fn io_error_reply(address: &str, error: &std::io::Error) -> Json {
     match error.kind() {
         std::io::ErrorKind::ConnectionRefused => {
             let text = format!("nothing listens at {address}: {error}");
@@ -120,7 +120,7 @@ pub fn error_words(text: &str) -> usize {
 
 /// The reply to a successful read whose output holds no value that could be recognised.
 /// `usual` counts the [`error_words`] of a read that returns a value.
-pub fn unclear_reply(code: u32, output: &str, usual: usize) -> Json {
+pub(crate) fn unclear_reply(code: u32, output: &str, usual: usize) -> Json {
     let prefix = if error_words(output) > usual { "" } else { UnclearOutput::PREFIX };
     error_reply(code, &format!("{prefix}{output}"))
 }

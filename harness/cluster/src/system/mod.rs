@@ -37,7 +37,6 @@ use results::spelling;
 use serde::{Deserialize, Serialize};
 use workloads::Keys;
 
-use crate::manifest::Manifest;
 use crate::net::Ports;
 pub use addresses::readdress;
 pub use backend::Backend;
@@ -346,21 +345,7 @@ pub fn built_in_names() -> Vec<&'static str> {
     BUILT_IN.iter().map(|(name, ..)| *name).collect()
 }
 
-impl Backend {
-    /// The backend of a saved run. For manifests that do not name it, the system file decides
-    /// between the lockstep backends; without that file, protocol lockstep is assumed.
-    pub fn of_manifest(manifest: &Manifest) -> Backend {
-        let name = manifest.backend.clone();
-        Backend::ALL
-            .into_iter()
-            .find(|backend| Some(backend.name()) == name.as_deref())
-            .unwrap_or_else(|| {
-                let mode = manifest.scenario.mode;
-                System::load(&manifest.scenario.system)
-                    .map_or(Backend::of_mode(mode, false), |system| system.backend(mode))
-            })
-    }
-}
+impl Backend {}
 
 impl System {
     /// Loads a built-in system by name, or a system file, Compose file or Maelstrom node by path. A

@@ -21,7 +21,7 @@ pub use cluster::nemesis::{ClockSetting, Damage, HaltPoint};
 pub use cluster::time::{Nanos, nanos};
 
 /// Number of a client, from 0.
-pub type ClientIndex = usize;
+pub(crate) type ClientIndex = usize;
 
 /// A fault, and the evidence of its effect for the fault log.
 pub type Evidence = (FaultId, FaultEvidence);

@@ -227,7 +227,7 @@ impl Coordinator {
     }
 
     /// Aims leader faults at this node while no node reports being the leader. Checks ignore this.
-    pub fn presume_leader(&mut self, at: usize) {
+    pub(crate) fn presume_leader(&mut self, at: usize) {
         self.nodes.presumed_leader = Some(at);
         self.nodes.have_leader_messages = true;
     }
@@ -247,7 +247,7 @@ impl Coordinator {
     }
 
     /// Whether the workload runs, and faults may be injected.
-    pub fn is_under_faults(&self) -> bool {
+    pub(crate) fn is_under_faults(&self) -> bool {
         matches!(self.phase, Phase::Running { .. })
     }
 
@@ -265,7 +265,7 @@ impl Coordinator {
     }
 
     /// Whether the run may be long only because a node is silent, or catches up.
-    pub fn awaits_silent_node(&self) -> bool {
+    pub(crate) fn awaits_silent_node(&self) -> bool {
         let is_last = matches!(
             self.phase,
             Phase::Comparing | Phase::Concluding | Phase::Sampling { .. } | Phase::Stopping { .. }
@@ -274,12 +274,12 @@ impl Coordinator {
     }
 
     /// The manifest note whose emission makes a real-time driver start its load probes.
-    pub fn probes_from(&self) -> &Note {
+    pub(crate) fn probes_from(&self) -> &Note {
         if self.host_load.is_probed_early { &Note::WorkloadBegan } else { &Note::Healed }
     }
 
     /// Whether the nodes are being stopped. From then on they are not judged.
-    pub fn is_stopping(&self) -> bool {
+    pub(crate) fn is_stopping(&self) -> bool {
         matches!(self.phase, Phase::Stopping { .. } | Phase::Finished)
     }
 

@@ -37,7 +37,7 @@ pub fn fail_writes_beyond_size_limit() {
 
 /// Whether a file of this length has reached `ulimit -f`. The length can be the only evidence,
 /// because the writer may have ignored EFBIG.
-pub fn is_at_size_limit(bytes: u64) -> bool {
+pub(crate) fn is_at_size_limit(bytes: u64) -> bool {
     getrlimit(Resource::RLIMIT_FSIZE).is_ok_and(|(limit, _)| bytes >= limit)
 }
 

@@ -77,7 +77,7 @@ pub struct Logs {
 }
 
 impl Logs {
-    pub fn default_budget() -> BudgetLimits {
+    pub(crate) fn default_budget() -> BudgetLimits {
         BudgetLimits { time: TIME_MAX, ..BudgetLimits::default() }
     }
 

@@ -31,7 +31,7 @@ const CRASH: &str = "crash";
 pub const OTHER: &str = "other";
 
 /// The anomaly of a replica that stays unavailable.
-pub const UNANSWERED: &str = "unanswered";
+pub(crate) const UNANSWERED: &str = "unanswered";
 
 /// The check name under which a soak reports that the nodes of a run never served.
 pub const START: &str = "start";
@@ -328,7 +328,7 @@ impl Signature {
     }
 
     /// Whether two failures of one check share at least half of the words of the shorter.
-    pub fn resembles(&self, other: &Signature) -> bool {
+    pub(crate) fn resembles(&self, other: &Signature) -> bool {
         // Every race has the same words around its two functions.
         let [own, others] = [self, other].map(|it| match it.cause.starts_with(RACE) {
             true => it.cause.split(" between ").skip(1).flat_map(|it| it.split(" and ")).collect(),
@@ -340,7 +340,7 @@ impl Signature {
 
     /// Whether this failure may keep a run from showing the `wanted` one: it takes a node or the
     /// service down, or it is of the same check, which may stop at its first anomaly.
-    pub fn may_hide(&self, wanted: &Signature) -> bool {
+    pub(crate) fn may_hide(&self, wanted: &Signature) -> bool {
         self.check == CRASH
             || self.is_about_progress()
             || self.check == wanted.check && !self.is_message()

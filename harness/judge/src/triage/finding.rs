@@ -98,7 +98,7 @@ impl Failure {
     }
 
     /// Whether reports show both in one row.
-    pub fn shares_row(&self, other: &Failure) -> bool {
+    pub(crate) fn shares_row(&self, other: &Failure) -> bool {
         self.signature == other.signature && self.is_known() == other.is_known()
     }
 }

@@ -497,7 +497,7 @@ impl Known {
     }
 
     /// Whether the entries of a failure describe several bugs, because they give different reasons.
-    pub fn has_several_bugs(&self, failure: &Failure) -> bool {
+    pub(crate) fn has_several_bugs(&self, failure: &Failure) -> bool {
         let reasons = failure.entries.iter().map(|it| &self.failure[*it].reason);
         let given = reasons.filter(|it| {
             ![BLANK_REASON, OTHER_BLANK_REASON].contains(&it.as_str())

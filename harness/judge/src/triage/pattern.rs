@@ -34,7 +34,7 @@ impl FailurePattern {
         is_shown && self.matches_reason(&finding.check.reason)
     }
 
-    pub fn matches_reason(&self, reason: &str) -> bool {
+    pub(crate) fn matches_reason(&self, reason: &str) -> bool {
         reason.contains(&self.contains)
     }
 

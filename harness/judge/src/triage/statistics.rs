@@ -68,7 +68,7 @@ impl Rate {
     }
 
     /// The p-value of this rate being so far above a `lower` one.
-    pub fn chance_above(self, lower: Rate) -> f64 {
+    pub(crate) fn chance_above(self, lower: Rate) -> f64 {
         fisher((self.failed, self.runs), (lower.failed, lower.runs))
     }
 

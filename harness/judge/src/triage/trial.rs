@@ -30,7 +30,7 @@ pub struct Observation {
 
 impl Observation {
     /// The entries that accept some finding with this signature.
-    pub fn entries_for(&self, signature: &Signature) -> impl Iterator<Item = usize> {
+    pub(crate) fn entries_for(&self, signature: &Signature) -> impl Iterator<Item = usize> {
         let own = self.failures.iter().filter(move |it| it.signature == *signature);
         own.flat_map(|it| &it.entries).chain(self.tolerated.get(signature)).copied()
     }

@@ -27,7 +27,8 @@ use crate::run::{FileStamps, Finished, Prepared, RunResult, UsageError, make_abs
 const PROBE_LENGTH: Span = Span(Duration::from_millis(500));
 const SAME_BUILD: &str = "--base names the build under test, so no failure can count as introduced";
 /// The start of a caveat.
-pub const UNCOMPARED: &str = "a regression counts as the base's if it is in what both builds use:";
+pub(crate) const UNCOMPARED: &str =
+    "a regression counts as the base's if it is in what both builds use:";
 const FORMS: &str = "expected a built binary, a system file, or a release such as etcd@3.6.1";
 const OWN_PATH: &str = "the base does not work at the new build's path, so it ran at its own, which may move its schedule";
 
@@ -231,7 +232,12 @@ impl Base {
     }
 
     /// Whether both builds are shell scripts that ran only the same programs, none from a checkout.
-    pub fn has_same_server(&self, own: &Finished, its: &Finished, candidate: &Prepared) -> bool {
+    pub(crate) fn has_same_server(
+        &self,
+        own: &Finished,
+        its: &Finished,
+        candidate: &Prepared,
+    ) -> bool {
         let is_script = |it: &Prepared| it.product().is_some_and(|path| is_shell(&path));
         if !is_script(&self.prepared) || !is_script(candidate) {
             return false;
@@ -267,7 +273,7 @@ impl Base {
         self.own_files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn was_either_replaced(&self, candidate: &Prepared) -> bool {
+    pub(crate) fn was_either_replaced(&self, candidate: &Prepared) -> bool {
         self.stamps != [candidate, &self.prepared].map(Prepared::system_stamps)
     }
 

@@ -62,7 +62,7 @@ impl History {
     }
 
     /// Hashes all operations on these keys. An operation without a key concerns every key.
-    pub fn hash_keys(&self, keys: &BTreeSet<Option<String>>, hasher: &mut blake3::Hasher) {
+    pub(crate) fn hash_keys(&self, keys: &BTreeSet<Option<String>>, hasher: &mut blake3::Hasher) {
         let is_whole = keys.is_empty() || keys.contains(&None);
         for (key, own) in &self.by_key {
             if is_whole || key.is_none() || keys.contains(key) {
@@ -83,7 +83,7 @@ impl History {
         self.first_difference(other).is_none() && recorded(self) == recorded(other)
     }
 
-    pub fn has_times_of(&self, other: &History) -> bool {
+    pub(crate) fn has_times_of(&self, other: &History) -> bool {
         self.entries.iter().map(|it| it.end).eq(other.entries.iter().map(|it| it.end))
     }
 

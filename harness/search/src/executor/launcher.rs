@@ -93,7 +93,10 @@ impl<'a> Launcher<'a> {
     ///
     /// # Errors
     /// The run failed because of its storage. The error names the disk.
-    pub fn run_on_sound_disk(&self, scenario: &Settings) -> anyhow::Result<Option<Finished>> {
+    pub(crate) fn run_on_sound_disk(
+        &self,
+        scenario: &Settings,
+    ) -> anyhow::Result<Option<Finished>> {
         let finished = self.run(scenario);
         match self.storage_problem_of(finished.as_ref()) {
             Some(problem) => Err(anyhow::anyhow!(problem)),
@@ -160,7 +163,11 @@ impl<'a> Launcher<'a> {
 
     /// The signature of a complete run's hang, if a thread is stuck where one of `hang` was. The run is
     /// not kept.
-    pub fn signature_of_hang(&self, scenario: &Settings, hang: &Finding) -> Option<Signature> {
+    pub(crate) fn signature_of_hang(
+        &self,
+        scenario: &Settings,
+        hang: &Finding,
+    ) -> Option<Signature> {
         let finished = self.run(scenario)?;
         let manifest = Manifest::read(&finished.run_dir.manifest());
         let _ = std::fs::remove_dir_all(finished.run_dir.path());
@@ -235,7 +242,7 @@ pub fn caught(run: impl FnOnce() -> Result<Repeated, UsageError>) -> Result<Repe
 }
 
 /// Whether the run has this failure; `None` if it is incomplete and does not show it.
-pub fn shows_failure(verdict: &RunVerdict, failure: &Signature) -> Option<bool> {
+pub(crate) fn shows_failure(verdict: &RunVerdict, failure: &Signature) -> Option<bool> {
     if failure.find(verdict).is_some() {
         return Some(true);
     }

@@ -233,7 +233,7 @@ impl Ledger {
         })
     }
 
-    pub fn sequence_coverage(&self) -> SequenceCoverage {
+    pub(crate) fn sequence_coverage(&self) -> SequenceCoverage {
         self.sequences.coverage(&self.menu)
     }
 

@@ -127,7 +127,7 @@ impl Search {
 }
 
 /// Switches these heuristics on. The scenario's own `heuristics` take precedence.
-pub fn with_profile(mut scenario: Settings, profile: &[String]) -> Settings {
+pub(crate) fn with_profile(mut scenario: Settings, profile: &[String]) -> Settings {
     if !profile.is_empty() {
         scenario.heuristics.get_or_insert_default().splice(..0, profile.iter().cloned());
     }

@@ -42,7 +42,7 @@ use trials::Trials;
 pub const FILE_NAME: &str = "issue.md";
 
 /// The trigger of a failure that no fault precedes.
-pub const NO_FAULT: &str = "no fault";
+pub(crate) const NO_FAULT: &str = "no fault";
 
 /// It also tells a page from a user's own file.
 const INTRODUCTION: &str = "The fault-injection tool whitewater found this.";
@@ -274,7 +274,7 @@ pub fn first_cause(verdict: &RunVerdict) -> Option<FirstCause> {
 }
 
 /// The name of the page of a cause that is not its run's first.
-pub fn file_name_of(signature: &Signature) -> String {
+pub(crate) fn file_name_of(signature: &Signature) -> String {
     format!("issue.{}.md", &blake3::hash(signature.to_string().as_bytes()).to_hex()[..8])
 }
 

@@ -135,7 +135,7 @@ pub fn observe(
 }
 
 /// For each finding: the faults up to its evidence, and the operations on its keys.
-pub fn steps_before(run: &RunDir, findings: &[Finding]) -> Vec<Steps> {
+pub(crate) fn steps_before(run: &RunDir, findings: &[Finding]) -> Vec<Steps> {
     circumstances(run, findings).into_iter().map(|it| it.steps).collect()
 }
 

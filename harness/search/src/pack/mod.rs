@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 pub use read::{archive_of, has_own_content, is_archive, records_at, unpack};
 pub use write::{Scope, archive, is_spec, keep};
 
-pub const CONTENTS: &str = "packed";
+pub(crate) const CONTENTS: &str = "packed";
 /// The directory in an archive.
 const TOP: &str = "whitewater-pack";
 

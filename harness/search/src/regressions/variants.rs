@@ -80,7 +80,7 @@ impl Variations {
     }
 
     /// A regression test under other seeds, as `shrink` measures it. In real time the seed stays.
-    pub fn of_test(test: &Settings) -> Variations {
+    pub(crate) fn of_test(test: &Settings) -> Variations {
         // With this mark, the judge checks that each scripted fault took effect.
         let base = Settings { mark: Some(Mark::MustStayFixed), ..test.clone() };
         let with_roles = base.clone().unforked();
@@ -329,7 +329,7 @@ impl VariationResults {
 
     /// Starts the counts of another series of runs. The findings and the evidence stay.
     #[must_use]
-    pub fn recounted(self) -> VariationResults {
+    pub(crate) fn recounted(self) -> VariationResults {
         let (all, by_kind) = Default::default();
         VariationResults {
             all,
@@ -353,7 +353,7 @@ impl VariationResults {
         }
     }
 
-    pub fn undecide(&mut self, code: u8, reason: String) {
+    pub(crate) fn undecide(&mut self, code: u8, reason: String) {
         self.undecided += 1;
         if exit_code::worst(self.worst_undecided, code) != self.worst_undecided {
             (self.worst_undecided, self.undecided_because) = (code, Some(reason));

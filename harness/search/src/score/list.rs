@@ -63,7 +63,7 @@ pub struct Bug {
 }
 
 /// The name of a bug's directory.
-pub fn folder_of(name: &str) -> String {
+pub(crate) fn folder_of(name: &str) -> String {
     name.replace(|it: char| !it.is_alphanumeric(), "-")
 }
 

@@ -35,7 +35,7 @@ pub fn of_run(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error> {
 ///
 /// # Errors
 /// A file of the run cannot be read.
-pub fn with_operations(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error> {
+pub(crate) fn with_operations(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error> {
     let scenario = with_faults(run, manifest)?;
     Ok(Settings { op: recorded_script(run, manifest), ..scenario })
 }
@@ -59,7 +59,7 @@ pub(super) fn timed_faults(run: &RunDir, manifest: &Manifest) -> Result<Vec<Scri
 ///
 /// # Errors
 /// The fault log cannot be read.
-pub fn faults_with_timeouts(
+pub(crate) fn faults_with_timeouts(
     run: &RunDir,
     manifest: &Manifest,
 ) -> Result<Vec<ScriptedFault>, Error> {
@@ -75,7 +75,7 @@ fn pinned(events: &[FaultEvent], manifest: &Manifest) -> Vec<ScriptedFault> {
 ///
 /// # Errors
 /// The fault log cannot be read.
-pub fn with_faults(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error> {
+pub(crate) fn with_faults(run: &RunDir, manifest: &Manifest) -> Result<Settings, Error> {
     let ready_ns = manifest.times.ready.unwrap_or(0);
     let events: Vec<FaultEvent> = results::fault_log::read_fault_log(&run.faults())?.records;
     let mut fault = scripted_faults(&events, ready_ns);

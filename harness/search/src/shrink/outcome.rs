@@ -229,7 +229,7 @@ pub struct Confirmation {
 }
 
 /// Runs a scenario once, and records its timeline if it fails.
-pub fn confirm_once(
+pub(crate) fn confirm_once(
     launcher: &Launcher<'_>,
     scenario: &Settings,
     check: &Signature,

@@ -35,7 +35,7 @@ const RATE_FACTORS: [u32; 2] = [4, 8];
 const LARGE_WRITES: u32 = 24;
 const VALUE_BYTES: [usize; 4] = [32 << 10, 1 << 10, 4 << 10, 16 << 10];
 
-pub const TRANSFERS: u32 = 3;
+pub(crate) const TRANSFERS: u32 = 3;
 /// The voters and learners of each configuration that `membership_steps` asks for.
 pub const STEPS: [(&[Node], &[Node]); 5] = [
     (&[1, 2, 3, 4], &[5]),
@@ -209,7 +209,7 @@ impl Load {
     }
 }
 
-pub fn deposed_leader(load: &mut Load, resets: bool) {
+pub(crate) fn deposed_leader(load: &mut Load, resets: bool) {
     const ROUNDS: u32 = 2;
     load.only_observe(12);
 
@@ -227,7 +227,7 @@ pub fn deposed_leader(load: &mut Load, resets: bool) {
     load.rest = round / 4;
 }
 
-pub fn absent_follower(load: &mut Load, is_second: bool) {
+pub(crate) fn absent_follower(load: &mut Load, is_second: bool) {
     load.raise_rate(2);
     match load.choose(&["partition-halves", "pause-one"], is_second) {
         "partition-halves" => load.isolate(FOLLOWER, true),
@@ -235,7 +235,7 @@ pub fn absent_follower(load: &mut Load, is_second: bool) {
     }
 }
 
-pub fn large_values(load: &mut Load, is_second: bool) {
+pub(crate) fn large_values(load: &mut Load, is_second: bool) {
     load.only_observe(4);
     load.isolate(FOLLOWER, is_second);
 
@@ -256,7 +256,7 @@ pub fn large_values(load: &mut Load, is_second: bool) {
     load.run.min_ok = 1;
 }
 
-pub fn stable_leader(load: &mut Load, _: bool) {
+pub(crate) fn stable_leader(load: &mut Load, _: bool) {
     load.raise_rate(2);
 }
 
@@ -271,7 +271,7 @@ pub fn transfers(load: &mut Load, _: bool) {
     }
 }
 
-pub fn membership_steps(load: &mut Load, _: bool) {
+pub(crate) fn membership_steps(load: &mut Load, _: bool) {
     load.only_observe(20);
 
     let ids = |nodes: &[Node]| Vec::from_iter(nodes.iter().map(|node| load.id(*node)));
@@ -286,20 +286,20 @@ pub fn membership_steps(load: &mut Load, _: bool) {
     );
 }
 
-pub fn leader_sends_only(load: &mut Load, _: bool) {
+pub(crate) fn leader_sends_only(load: &mut Load, _: bool) {
     load.drop_inbound(LEADER);
 }
 
-pub fn follower_sends_only(load: &mut Load, _: bool) {
+pub(crate) fn follower_sends_only(load: &mut Load, _: bool) {
     load.drop_inbound(FOLLOWER);
 }
 
-pub fn one_link(load: &mut Load, resets: bool) {
+pub(crate) fn one_link(load: &mut Load, resets: bool) {
     load.demand_only_if_promised();
     load.separate(&[LEADER], &[FOLLOWER], resets);
 }
 
-pub fn absent_successor(load: &mut Load, resets: bool) {
+pub(crate) fn absent_successor(load: &mut Load, resets: bool) {
     load.isolate(FOLLOWER, resets);
 
     // As a stage, the request is not retried beyond its time.
@@ -315,12 +315,12 @@ pub fn absent_successor(load: &mut Load, resets: bool) {
     load.add("transfer-leader", asked, load.rest / 6, &[3], Json::Null);
 }
 
-pub fn nine_nodes(load: &mut Load, resets: bool) {
+pub(crate) fn nine_nodes(load: &mut Load, resets: bool) {
     let minority = [LEADER, 2, 3, 4];
     load.separate(&minority, &load.others(&minority), resets);
 }
 
-pub fn full_pipeline(load: &mut Load, blocks_replies: bool) {
+pub(crate) fn full_pipeline(load: &mut Load, blocks_replies: bool) {
     load.raise_rate(3);
 
     let links = load.links(&[FOLLOWER], &[LEADER]);

@@ -55,7 +55,7 @@ fn violated_if(is_violation: bool, evidence: String) -> Reached {
 }
 
 /// A lack of progress, which is a failure only under the promise with this key.
-pub fn stalled_if_promised(is_promised: bool, key: &str, evidence: &str) -> Reached {
+pub(crate) fn stalled_if_promised(is_promised: bool, key: &str, evidence: &str) -> Reached {
     Ok(match is_promised {
         true => Situation { evidence: evidence.to_owned(), outcome: Outcome::Stalled },
         false => Situation {
@@ -184,7 +184,7 @@ pub fn figure_8(record: &Record) -> Reached {
     Err("no leader replaced an entry that a majority stored")
 }
 
-pub fn split_vote(record: &Record) -> Reached {
+pub(crate) fn split_vote(record: &Record) -> Reached {
     let mut terms: BTreeMap<u64, BTreeMap<&NodeId, BTreeSet<&NodeId>>> = BTreeMap::new();
     for (head, candidate) in record.votes() {
         let voters = terms.entry(head.term).or_default().entry(candidate).or_default();
@@ -204,7 +204,7 @@ pub fn split_vote(record: &Record) -> Reached {
     })
 }
 
-pub fn vote_restart(record: &Record) -> Reached {
+pub(crate) fn vote_restart(record: &Record) -> Reached {
     for (vote, candidate) in record.votes().filter(|(head, candidate)| head.node != **candidate) {
         let Head { node, term, .. } = vote;
         let precedes_reply = |fault: &FaultEvent| {
@@ -249,15 +249,15 @@ fn rival_after_restart(record: &Record, role: &str) -> Reached {
     ))
 }
 
-pub fn candidate_restart(record: &Record) -> Reached {
+pub(crate) fn candidate_restart(record: &Record) -> Reached {
     rival_after_restart(record, "candidate")
 }
 
-pub fn leader_restart(record: &Record) -> Reached {
+pub(crate) fn leader_restart(record: &Record) -> Reached {
     rival_after_restart(record, "leader")
 }
 
-pub fn deposed_read(record: &Record) -> Reached {
+pub(crate) fn deposed_read(record: &Record) -> Reached {
     let operations = |phase: &'static str, f: &'static str| {
         record.history.iter().filter(move |it| it.phase == phase && it.f == f)
     };
@@ -281,7 +281,7 @@ pub fn deposed_read(record: &Record) -> Reached {
     Err("no read was sent to a leader after its successor had acknowledged a write")
 }
 
-pub fn snapshot_conflict(record: &Record) -> Reached {
+pub(crate) fn snapshot_conflict(record: &Record) -> Reached {
     let mut missing = "no node installed a snapshot";
     for node in &record.nodes {
         let trace: Vec<&TraceEvent> = record.of(node).collect();
@@ -327,7 +327,7 @@ fn install_loop(trace: &[&TraceEvent], index: u64) -> Option<usize> {
     (bursts >= LOOP_INSTALLS && times.last()?.abs_diff(times[0]) >= LOOP_NS).then_some(times.len())
 }
 
-pub fn membership_overlap(record: &Record) -> Reached {
+pub(crate) fn membership_overlap(record: &Record) -> Reached {
     let is_change = |(head, entry): &(&Head, &Entry)| {
         entry.2 == "cfg" && record.leaders().any(|it| it.node == head.node && it.term == entry.1)
     };
@@ -362,7 +362,7 @@ fn last_isolation(record: &Record) -> Option<(&NodeId, i64, i64)> {
     ))
 }
 
-pub fn disruptive_rejoin(record: &Record) -> Reached {
+pub(crate) fn disruptive_rejoin(record: &Record) -> Reached {
     let (node, from, until) = last_isolation(record).ok_or("no node was isolated")?;
     let leaders = record.leaders().filter(|it| it.node != *node && record.leads_at(it, until));
     let leader = leaders.max_by_key(|it| it.term).ok_or("the majority had no leader")?;
@@ -410,7 +410,7 @@ matches!(&event.kind, TraceKind::Append(it) if it.src == leader.node && it.ents.
     violated_if(is_violation, evidence)
 }
 
-pub fn restart_roles(record: &Record) -> Reached {
+pub(crate) fn restart_roles(record: &Record) -> Reached {
     let killed = *record.mark(0)?.start();
     let before = record.leaders().filter(|it| it.t_ns < killed).max_by_key(|it| it.term);
     let before =
@@ -427,7 +427,7 @@ pub fn restart_roles(record: &Record) -> Reached {
     ))
 }
 
-pub fn idle_leader(record: &Record) -> Reached {
+pub(crate) fn idle_leader(record: &Record) -> Reached {
     let period = record.mark(0)?;
     let served = record.served("write", &period).next().ok_or("no write succeeded")?.time;
     match record.leaders().find(|it| (served..=*period.end()).contains(&it.t_ns)) {
@@ -441,7 +441,7 @@ pub fn idle_leader(record: &Record) -> Reached {
     }
 }
 
-pub fn stale_append(record: &Record) -> Reached {
+pub(crate) fn stale_append(record: &Record) -> Reached {
     let held = record.mark(0)?;
     let old = record.leading(1, *held.start()).ok_or("the messages were not a leader's")?;
     let new = record.leaders().find(|it| it.term > old.term && held.contains(&it.t_ns));
@@ -464,7 +464,7 @@ fn candidacy(record: &Record, candidate: Node) -> Result<(i64, u64), &'static st
     Ok((released, term))
 }
 
-pub fn late_request(record: &Record) -> Reached {
+pub(crate) fn late_request(record: &Record) -> Reached {
     let (released, term) = candidacy(record, 3)?;
     let mut leaders = [1, 2, 4].into_iter().filter_map(|it| record.leading(it, released));
     let leader = &leaders
@@ -474,7 +474,7 @@ pub fn late_request(record: &Record) -> Reached {
     reached(format!("the requests of {} arrived after {leader} had won term {term}", record.id(3)))
 }
 
-pub fn stale_request(record: &Record) -> Reached {
+pub(crate) fn stale_request(record: &Record) -> Reached {
     let (released, old) = candidacy(record, 3)?;
     let (voter, candidate, term) = (record.id(5), record.id(3), record.at(5, released).term);
     let is_granted =
@@ -491,7 +491,7 @@ pub fn stale_request(record: &Record) -> Reached {
     )
 }
 
-pub fn stale_votes(record: &Record) -> Reached {
+pub(crate) fn stale_votes(record: &Record) -> Reached {
     let ((released, term), candidate) = (candidacy(record, 1)?, record.id(1));
     let votes =
         |term| ALL[1..].iter().filter(|it| record.vote(**it, term) == Some(candidate)).count();
@@ -508,7 +508,7 @@ pub fn stale_votes(record: &Record) -> Reached {
     violated_if(wins, format!("{candidate} {verb} term {term} with two votes of term {old}"))
 }
 
-pub fn stale_ack(record: &Record) -> Reached {
+pub(crate) fn stale_ack(record: &Record) -> Reached {
     let released = *record.mark(0)?.end();
     let Head { node, term, .. } =
         record.leading(1, released).ok_or("the old leader did not win again")?;
@@ -520,7 +520,7 @@ pub fn stale_ack(record: &Record) -> Reached {
     ))
 }
 
-pub fn late_ack(record: &Record) -> Reached {
+pub(crate) fn late_ack(record: &Record) -> Reached {
     let (from, released) = record.mark(0)?.into_inner();
     let leader = &record.leading(1, released).ok_or("the leader stepped down too early")?.node;
     let [own, acknowledged, other] = [1, 2, 3].map(|it| record.at(it, released).end().1);
@@ -531,7 +531,7 @@ pub fn late_ack(record: &Record) -> Reached {
     ))
 }
 
-pub fn late_copies(record: &Record) -> Reached {
+pub(crate) fn late_copies(record: &Record) -> Reached {
     let writes = record.served("write", &record.mark(0)?).count();
     require(writes > 1, "too few writes succeeded")?;
     reached(format!(
@@ -549,7 +549,7 @@ fn installed(record: &Record, period: &Period) -> Result<u64, &'static str> {
     index.ok_or("the lagging node installed no snapshot")
 }
 
-pub fn late_snapshot(record: &Record) -> Reached {
+pub(crate) fn late_snapshot(record: &Record) -> Reached {
     let period = record.mark(0)?;
     let (index, commit) =
         (installed(record, &period)?, record.at(5, *record.mark(1)?.end()).commit);
@@ -560,7 +560,7 @@ pub fn late_snapshot(record: &Record) -> Reached {
     ))
 }
 
-pub fn snapshot_prefix(record: &Record) -> Reached {
+pub(crate) fn snapshot_prefix(record: &Record) -> Reached {
     let (from, until) = record.mark(1)?.into_inner();
     let (index, follower) = (record.at(1, from).snapshot, record.at(5, from));
     require(
@@ -593,7 +593,7 @@ pub fn snapshot_prefix(record: &Record) -> Reached {
     ))
 }
 
-pub fn snapshot_boundary(record: &Record) -> Reached {
+pub(crate) fn snapshot_boundary(record: &Record) -> Reached {
     let (from, until) = (*record.mark(0)?.start(), *record.mark(1)?.end());
     let (leader, node) = (record.at(2, from), record.id(1));
     let index = conflict(&record.at(1, from).log, &leader.log).filter(|it| *it == leader.snapshot);
@@ -608,7 +608,7 @@ pub fn snapshot_boundary(record: &Record) -> Reached {
     ))
 }
 
-pub fn compacted_vote(record: &Record) -> Reached {
+pub(crate) fn compacted_vote(record: &Record) -> Reached {
     let period = record.mark(0)?;
     let views = [2, 3].map(|it| record.at(it, *period.start()));
     require(
@@ -626,7 +626,7 @@ pub fn compacted_vote(record: &Record) -> Reached {
     ))
 }
 
-pub fn snapshot_serves(record: &Record) -> Reached {
+pub(crate) fn snapshot_serves(record: &Record) -> Reached {
     let period = record.mark(0)?;
     let index = installed(record, &record.period(EXPECTATIONS).ok_or("the script was cut short")?)?;
     let serves = record.leading(5, *period.start()).is_some()
@@ -666,7 +666,7 @@ pub fn first_read(record: &Record) -> Reached {
     reached(format!("{what}, and did not serve it"))
 }
 
-pub fn overlapping_appends(record: &Record) -> Reached {
+pub(crate) fn overlapping_appends(record: &Record) -> Reached {
     let (released, node) = (*record.mark(0)?.end(), record.id(5));
     let Head { term, .. } = record.leading(2, released).ok_or("no second leader was elected")?;
 
@@ -680,7 +680,7 @@ pub fn overlapping_appends(record: &Record) -> Reached {
     ))
 }
 
-pub fn outdated_term(record: &Record) -> Reached {
+pub(crate) fn outdated_term(record: &Record) -> Reached {
     let connected = *record.period(EXPECTATIONS).ok_or("the script was cut short")?.start();
     let (longest, latest) = (record.at(1, connected), record.at(2, connected));
     require(
@@ -700,7 +700,7 @@ pub fn outdated_term(record: &Record) -> Reached {
     ))
 }
 
-pub fn removed_node(record: &Record) -> Reached {
+pub(crate) fn removed_node(record: &Record) -> Reached {
     let (period, removed) = (record.mark(0)?, record.id(5));
     record.mark(1).map_err(|_| "the node was not removed")?;
     let leader = record.leading(1, *period.start()).ok_or("the leader changed too early")?;

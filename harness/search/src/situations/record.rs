@@ -234,7 +234,7 @@ impl Record {
     }
 
     /// Whether the winner of an election still considers itself the leader at a time.
-    pub fn leads_at(&self, leader: &Head, time: i64) -> bool {
+    pub(crate) fn leads_at(&self, leader: &Head, time: i64) -> bool {
         let ends = |TraceEvent { head, kind }: &TraceEvent| {
             let steps_down = matches!(kind, TraceKind::Step(step) if step.role != "leader");
             (head.inc, head.seq) > (leader.inc, leader.seq)
@@ -244,7 +244,7 @@ impl Record {
     }
 
     /// Whether the system uses PreVote, by its option or its trace.
-    pub fn has_pre_vote(&self) -> bool {
+    pub(crate) fn has_pre_vote(&self) -> bool {
         self.has_pre_vote_option
             || self.events.iter().any(|it| matches!(&it.kind, TraceKind::Vote(vote) if vote.pre))
     }

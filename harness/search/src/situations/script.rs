@@ -29,8 +29,8 @@ const ROUNDS: usize = 4;
 const STRETCHES: [f64; 6] = [0.7, 0.85, 1.0, 1.0, 1.0, 1.3];
 
 /// The first ids of the faults of [`Script::mark`] and [`Script::expect`].
-pub const MARKS: u32 = 10_000;
-pub const EXPECTATIONS: u32 = 20_000;
+pub(crate) const MARKS: u32 = 10_000;
+pub(crate) const EXPECTATIONS: u32 = 20_000;
 
 /// The properties of a system and its backend that a script adapts to.
 #[derive(Clone, Copy)]
@@ -76,7 +76,7 @@ pub fn only(nodes: &[Node]) -> Topology {
 }
 
 /// Only the centre of a star reaches a majority of five.
-pub fn star(centre: Node, leaves: &[Node]) -> Topology {
+pub(crate) fn star(centre: Node, leaves: &[Node]) -> Topology {
     let pairs = leaves.iter().flat_map(|&leaf| [(centre, leaf), (leaf, centre)]).collect();
     Topology { running: [&[centre], leaves].concat(), pairs }
 }
@@ -86,7 +86,7 @@ fn pairs(nodes: &[Node]) -> impl Iterator<Item = (Node, Node)> {
 }
 
 /// Orders the nodes by the parts that they play in a seed's variation.
-pub fn draw_parts(nodes: &mut [NodeId], seed: u64) {
+pub(crate) fn draw_parts(nodes: &mut [NodeId], seed: u64) {
     Stream::new(seed, "parts").at(0).shuffle(nodes);
 }
 
@@ -256,7 +256,7 @@ impl Script {
     }
 
     /// Lets a candidate campaign that must lose, as a decisive step.
-    pub fn canvass(&mut self, candidate: Node, voters: &[Node]) {
+    pub(crate) fn canvass(&mut self, candidate: Node, voters: &[Node]) {
         self.campaign_for(2, candidate, voters, self.event(candidate, "leader", json!({})));
         self.mark();
     }
@@ -299,13 +299,13 @@ impl Script {
     }
 
     /// Waits until the clients time out. Otherwise they would retry at the next leader.
-    pub fn abandon_writes(&mut self) {
+    pub(crate) fn abandon_writes(&mut self) {
         self.hold(Topology::default(), 1.5);
     }
 
     /// Runs stages that hold back the messages on these links, as a decisive step. They arrive with
     /// the first later stage that opens their link.
-    pub fn withholding(&mut self, links: &[(Node, Node)], stages: impl FnOnce(&mut Self)) {
+    pub(crate) fn withholding(&mut self, links: &[(Node, Node)], stages: impl FnOnce(&mut Self)) {
         // A reset would discard the messages.
         self.effect = "block";
         self.during("delay-all", links, json!({ "effect": "withhold", "types": [] }), stages);
@@ -324,7 +324,7 @@ impl Script {
 
     /// Runs stages whose messages, or copies of them, arrive up to this much later, as a decisive
     /// step.
-    pub fn scattering(&mut self, timeouts: f64, stages: impl FnOnce(&mut Self)) {
+    pub(crate) fn scattering(&mut self, timeouts: f64, stages: impl FnOnce(&mut Self)) {
         let (effect, probability) =
             if self.terms.may_repeat { ("replay", 1.0) } else { ("reorder", 0.3) };
         let params = json!({ "effect": effect, "probability": probability, "max": Span(self.duration(timeouts)) });
@@ -346,7 +346,12 @@ impl Script {
     }
 
     /// Runs stages with an additional delay on one link.
-    pub fn delaying(&mut self, link: (Node, Node), timeouts: f64, stages: impl FnOnce(&mut Self)) {
+    pub(crate) fn delaying(
+        &mut self,
+        link: (Node, Node),
+        timeouts: f64,
+        stages: impl FnOnce(&mut Self),
+    ) {
         let since = self.now;
         stages(self);
         self.delay(since, self.links([link].into_iter()), self.duration(timeouts));
@@ -368,7 +373,12 @@ impl Script {
     }
 
     /// Runs stages while the leader is asked to change the membership to these voters.
-    pub fn reconfiguring(&mut self, leader: Node, voters: &[Node], stages: impl FnOnce(&mut Self)) {
+    pub(crate) fn reconfiguring(
+        &mut self,
+        leader: Node,
+        voters: &[Node],
+        stages: impl FnOnce(&mut Self),
+    ) {
         let since = self.now;
         stages(self);
         let removed =
@@ -394,7 +404,7 @@ impl Script {
         }
     }
 
-    pub fn write_key(&mut self, node: Node, key: usize) {
+    pub(crate) fn write_key(&mut self, node: Node, key: usize) {
         self.operation(node, "write", key, json!(self.operations.len()));
     }
 

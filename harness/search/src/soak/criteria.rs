@@ -90,12 +90,12 @@ impl Criteria {
     }
 
     /// The number of vacuous forks, episodes and situations that are exempt from `--max-undecided`.
-    pub fn searched_runs(tally: &Tally) -> u64 {
+    pub(crate) fn searched_runs(tally: &Tally) -> u64 {
         tally.vacuous_branches.min((UNTESTED_MAX * tally.counts.runs as f64) as u64)
     }
 
     /// The number of undecided runs that are exempt from `--max-undecided` because of known failures.
-    pub fn known_suspect_runs(tally: &Tally) -> u64 {
+    pub(crate) fn known_suspect_runs(tally: &Tally) -> u64 {
         tally.suspect_runs.accepted.min((UNTESTED_MAX * tally.counts.runs as f64).ceil() as u64)
     }
 

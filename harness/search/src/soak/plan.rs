@@ -26,7 +26,7 @@ use crate::guide::{self, Search};
 use crate::situations;
 
 /// The start of a caveat that names the settings which have ended a comparison.
-pub const NOT_COMPARED: &str =
+pub(crate) const NOT_COMPARED: &str =
     "rates are not compared with those of earlier soaks, which differ in";
 
 /// Version of the `plan.json` format.
@@ -288,11 +288,11 @@ impl Plan {
         }
     }
 
-    pub fn cell_of(&self, run: u64) -> usize {
+    pub(crate) fn cell_of(&self, run: u64) -> usize {
         (run % self.cells.len() as u64) as usize
     }
 
-    pub fn search_of(&self, cell: usize) -> Search {
+    pub(crate) fn search_of(&self, cell: usize) -> Search {
         match self.episodes.contains(&cell) {
             true => Search::Episodes,
             false if self.guided.contains(&cell) => Search::Guided,
@@ -307,12 +307,12 @@ impl Plan {
     }
 
     /// The situation that a run takes, if any. Each shard takes them equally often.
-    pub fn situation_of(&self, run: u64) -> Option<String> {
+    pub(crate) fn situation_of(&self, run: u64) -> Option<String> {
         let index = run / self.cells.len() as u64 / self.shard.of;
         situations::of_run(self.situations.get(&self.cell_of(run))?, index, self.seed_of(run))
     }
 
-    pub fn draws_pace(&self, cell: usize) -> bool {
+    pub(crate) fn draws_pace(&self, cell: usize) -> bool {
         self.profiles.get(&cell).into_iter().flatten().any(|it| it == Heuristic::DrawnPace.name())
     }
 
@@ -340,20 +340,20 @@ impl Plan {
         }
     }
 
-    pub fn seed_of(&self, run: u64) -> u64 {
+    pub(crate) fn seed_of(&self, run: u64) -> u64 {
         self.first_seed.wrapping_add(run)
     }
 
     /// Whether a run belongs to this shard. The shards' numbers of runs of any cell differ by at
     /// most one.
-    pub fn is_in_shard(&self, run: u64) -> bool {
+    pub(crate) fn is_in_shard(&self, run: u64) -> bool {
         let cells = self.cells.len() as u64;
         let (round, cell) = (run / cells, run % cells);
         (round + cell) % self.shard.of == self.shard.number - 1
     }
 
     /// This shard's first run with a number of at least `run`.
-    pub fn next_from(&self, run: u64) -> Option<u64> {
+    pub(crate) fn next_from(&self, run: u64) -> Option<u64> {
         let mut candidates = run..self.runs.unwrap_or(u64::MAX);
         candidates.find(|run| self.is_in_shard(*run))
     }
@@ -371,7 +371,7 @@ impl Plan {
     }
 
     /// Whether both are shards of the same plan.
-    pub fn is_same_plan(&self, other: &Plan) -> bool {
+    pub(crate) fn is_same_plan(&self, other: &Plan) -> bool {
         let has_same_runs = (self.first_seed, self.runs, self.shard.of)
             == (other.first_seed, other.runs, other.shard.of);
         let has_same_limits = self.limits == other.limits;
@@ -387,7 +387,7 @@ impl Plan {
 
     /// Whether this plan of an interrupted soak tests the same subject as `requested`. Other
     /// settings may differ, because the `[defaults]` of a system file supply them.
-    pub fn matches_request(&self, requested: &Plan) -> bool {
+    pub(crate) fn matches_request(&self, requested: &Plan) -> bool {
         let subject = |Cell { name, scenario, .. }: &Cell| {
             let system = (scenario.system.clone(), scenario.overrides());
             (name.clone(), system, scenario.mode, scenario.bug.clone())
@@ -414,12 +414,12 @@ impl Plan {
     }
 
     /// Whether the plan has a limit on runs or time, so that stopping can leave it unfinished.
-    pub fn has_end(&self) -> bool {
+    pub(crate) fn has_end(&self) -> bool {
         self.runs.is_some() || self.length.is_some()
     }
 
     /// The deadline.
-    pub fn ends_unix_ms(&self) -> Option<u64> {
+    pub(crate) fn ends_unix_ms(&self) -> Option<u64> {
         let length = self.length?.0.as_millis();
         Some(self.began_unix_ms.saturating_add(u64::try_from(length).unwrap_or(u64::MAX)))
     }

@@ -221,7 +221,7 @@ impl Store {
     }
 
     /// Sets the version that each cell now tests, and drops the code coverage of other versions.
-    pub fn set_current(&mut self, current: Vec<String>) {
+    pub(crate) fn set_current(&mut self, current: Vec<String>) {
         let is_current = |version: &str| current.iter().any(|it| it == version);
         self.tally.code_coverage_mut().retain_versions(is_current);
         self.tally.night.current = current;
@@ -230,12 +230,12 @@ impl Store {
     /// Sets the quotas: `keep_max` bytes for kept runs, and `disk_max` for the first run of a
     /// signature.
     #[must_use]
-    pub fn with_quotas(self, keep_max: u64, disk_max: u64) -> Store {
+    pub(crate) fn with_quotas(self, keep_max: u64, disk_max: u64) -> Store {
         Store { keep_max: keep_max.min(disk_max), disk_max, ..self }
     }
 
     #[must_use]
-    pub fn with_packs(self, pack: pack::Scope) -> Store {
+    pub(crate) fn with_packs(self, pack: pack::Scope) -> Store {
         Store { pack, ..self }
     }
 
@@ -304,13 +304,13 @@ impl Store {
     }
 
     /// Whether the first run of some signature was discarded for lack of space.
-    pub fn is_over_budget(&self) -> bool {
+    pub(crate) fn is_over_budget(&self) -> bool {
         self.is_over_budget
     }
 
     /// For each group that has not been shrunk, its earliest kept run. Groups whose failures are
     /// all accepted or fixed are omitted.
-    pub fn unshrunk_failures(&self, today: Day) -> Vec<FirstFailure> {
+    pub(crate) fn unshrunk_failures(&self, today: Day) -> Vec<FirstFailure> {
         let is_open = |(_, group): &(&GroupKey, &Group)| {
             self.tally.counting(group, today) > 0 && group.shrunk.is_empty()
         };
@@ -325,7 +325,7 @@ impl Store {
     }
 
     /// The number of this run's signatures that have a shrink result.
-    pub fn shrunk_signatures(&self, run: u64) -> usize {
+    pub(crate) fn shrunk_signatures(&self, run: u64) -> usize {
         self.tally.groups.values().filter(|group| group.shrunk.contains_key(&run)).count()
     }
 
@@ -487,7 +487,11 @@ impl Store {
     ///
     /// # Errors
     /// The log cannot be written.
-    pub fn log_limitations(&mut self, cell: usize, verdict: &RunVerdict) -> Result<(), Error> {
+    pub(crate) fn log_limitations(
+        &mut self,
+        cell: usize,
+        verdict: &RunVerdict,
+    ) -> Result<(), Error> {
         for text in verdict.caveats() {
             self.log_caveat(text)?;
         }
@@ -499,7 +503,7 @@ impl Store {
         }
     }
 
-    pub fn log_caveat(&mut self, text: &str) -> Result<(), Error> {
+    pub(crate) fn log_caveat(&mut self, text: &str) -> Result<(), Error> {
         if self.tally.caveats.len() < CAVEATS_MAX && self.tally.caveats.insert(text.to_owned()) {
             self.log.add(&Line::Caveat { text: text.to_owned() })?;
         }
@@ -511,7 +515,7 @@ impl Store {
     ///
     /// # Errors
     /// The log cannot be written.
-    pub fn log_exercised(&mut self, exercised: Coverage) -> Result<(), Error> {
+    pub(crate) fn log_exercised(&mut self, exercised: Coverage) -> Result<(), Error> {
         for news in exercised.news(self.tally.exercised.get_or_insert_default()) {
             self.log.add(&Line::Exercised(news.clone()))?;
             self.tally.add_exercised(news);
@@ -520,7 +524,7 @@ impl Store {
     }
 
     /// Counts the features of a decided run that is in the log.
-    pub fn add_features(&mut self, features: Features) {
+    pub(crate) fn add_features(&mut self, features: Features) {
         self.tally.contrast.merge(features.into());
     }
 
@@ -528,7 +532,7 @@ impl Store {
     ///
     /// # Errors
     /// The log cannot be written.
-    pub fn log_earlier(&mut self, folders: &[PathBuf]) -> Result<(), Error> {
+    pub(crate) fn log_earlier(&mut self, folders: &[PathBuf]) -> Result<(), Error> {
         let mut caveats = Vec::new();
         let memory = super::store::earlier::read(folders, &self.plan, &mut caveats);
         let needs_baseline =
@@ -550,7 +554,7 @@ impl Store {
     ///
     /// # Errors
     /// The log cannot be written.
-    pub fn add_shrink_result(&mut self, shrink_result: ShrinkResult) -> Result<(), Error> {
+    pub(crate) fn add_shrink_result(&mut self, shrink_result: ShrinkResult) -> Result<(), Error> {
         self.log.add(&Line::ShrinkResult(shrink_result.clone()))?;
         self.tally.add_shrink_result(shrink_result);
         Ok(())
@@ -560,7 +564,7 @@ impl Store {
     ///
     /// # Errors
     /// The log cannot be written.
-    pub fn add_attribution(&mut self, inquiry: AttributionRecord) -> Result<(), Error> {
+    pub(crate) fn add_attribution(&mut self, inquiry: AttributionRecord) -> Result<(), Error> {
         self.log.add(&Line::Inquiry(inquiry.clone()))?;
         self.tally.add_attribution(inquiry);
         Ok(())

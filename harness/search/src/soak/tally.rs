@@ -260,7 +260,7 @@ impl Tally {
     }
 
     /// Adds a rerun of a failed seed, a retry or an experiment. It does not count as a run of the plan.
-    pub fn add_rerun(&mut self, record: &Record, cell_name: &str) {
+    pub(crate) fn add_rerun(&mut self, record: &Record, cell_name: &str) {
         let mut acceptance = record.acceptance(self.known(), cell_name);
         let source = match &record.experiment {
             Some(_) => Source::Experiment,
@@ -292,12 +292,12 @@ impl Tally {
     }
 
     /// Adds a second result of a run that is already counted. Only its new signatures are added.
-    pub fn add_duplicate(&mut self, record: &Record, cell_name: &str) {
+    pub(crate) fn add_duplicate(&mut self, record: &Record, cell_name: &str) {
         self.add_failure(record, &record.acceptance(self.known(), cell_name), cell_name, false);
     }
 
     /// The number of a cell's next retry or experiment.
-    pub fn next_extra(&self, plan: &Plan, cell: usize) -> Option<u64> {
+    pub(crate) fn next_extra(&self, plan: &Plan, cell: usize) -> Option<u64> {
         let free = self.failed_branches.keys().next_back().map_or(0, |it| it + 1);
         let mut numbers = free.max(Record::FIRST_RETRY)..2 * Record::FIRST_RETRY;
         numbers.find(|it| plan.cell_of(*it) == cell && plan.is_in_shard(*it))
@@ -494,11 +494,11 @@ impl Tally {
     }
 
     /// Adds `sometimes` assertions and log patterns.
-    pub fn add_exercised(&mut self, exercised: Coverage) {
+    pub(crate) fn add_exercised(&mut self, exercised: Coverage) {
         self.exercised.get_or_insert_default().add(exercised);
     }
 
-    pub fn add_earlier(&mut self, memory: Memory) {
+    pub(crate) fn add_earlier(&mut self, memory: Memory) {
         self.night.earlier.get_or_insert_default().absorb(memory);
     }
 
@@ -511,7 +511,7 @@ impl Tally {
     }
 
     /// The runs that omitted each fault because of this group's failures.
-    pub fn omitted_for(&self, key: &GroupKey) -> BTreeMap<String, u64> {
+    pub(crate) fn omitted_for(&self, key: &GroupKey) -> BTreeMap<String, u64> {
         let mut all = BTreeMap::new();
         for (Omission { signature, fault }, runs) in self.cells.iter().flat_map(|it| &it.omitted) {
             if key.signature == *signature {
@@ -521,22 +521,22 @@ impl Tally {
         all
     }
 
-    pub fn failed_in(&self, run: u64) -> bool {
+    pub(crate) fn failed_in(&self, run: u64) -> bool {
         self.groups.values().any(|group| group.failures.contains_key(&run))
     }
 
-    pub fn code_coverage_mut(&mut self) -> &mut CodeCoverage {
+    pub(crate) fn code_coverage_mut(&mut self) -> &mut CodeCoverage {
         Arc::make_mut(&mut self.code_coverage)
     }
 
-    pub fn add_checks(&mut self, cell: usize, checks: impl IntoIterator<Item = String>) {
+    pub(crate) fn add_checks(&mut self, cell: usize, checks: impl IntoIterator<Item = String>) {
         if let Some(cell) = self.night.setting.cells.get_mut(cell) {
             cell.checks.extend(checks);
         }
     }
 
     /// Intersects a cell's unchecked properties with those of a run. Returns whether they changed.
-    pub fn add_unchecked(&mut self, cell: usize, properties: BTreeSet<String>) -> bool {
+    pub(crate) fn add_unchecked(&mut self, cell: usize, properties: BTreeSet<String>) -> bool {
         let Some(CellTally { unchecked, .. }) = self.cells.get_mut(cell) else { return false };
         let before = unchecked.as_ref().map(BTreeSet::len);
         keep_unchecked(unchecked, Some(properties));
@@ -544,7 +544,7 @@ impl Tally {
     }
 
     /// Adds the result of shrinking a failure, whose run must have been added.
-    pub fn add_shrink_result(&mut self, shrink_result: ShrinkResult) {
+    pub(crate) fn add_shrink_result(&mut self, shrink_result: ShrinkResult) {
         // Find the group by run number, not by key: the failure may have become a known failure
         // since it was shrunk.
         let is_of_experiment = self.experiments.contains_key(&shrink_result.run);
@@ -563,7 +563,7 @@ impl Tally {
         }
     }
 
-    pub fn add_attribution(
+    pub(crate) fn add_attribution(
         &mut self,
         AttributionRecord { run, cpu_ms, conclusion }: AttributionRecord,
     ) {
@@ -574,7 +574,7 @@ impl Tally {
     }
 
     /// Whether only the comparison with a base decides on a group's failures.
-    pub fn is_left_to_base(&self, group: &Group) -> bool {
+    pub(crate) fn is_left_to_base(&self, group: &Group) -> bool {
         let first = group.failures.values().next();
         self.suspicions.is_some() && first.is_some_and(|it| it.entry.is_none())
     }
@@ -619,13 +619,13 @@ impl Tally {
     }
 
     /// Failed runs that must be repeated on the current version.
-    pub fn pending_reruns(&self, today: Day) -> BTreeSet<u64> {
+    pub(crate) fn pending_reruns(&self, today: Day) -> BTreeSet<u64> {
         let failures = self.groups.values().flat_map(|group| self.unaccepted(group, today));
         failures.filter(|it| self.night.needs_rerun(it)).map(|it| it.run).collect()
     }
 
     /// The number of cells without a decided run.
-    pub fn cells_undecided(&self) -> usize {
+    pub(crate) fn cells_undecided(&self) -> usize {
         let is_undecided = |CellTally { counts, untested, .. }: &&CellTally| {
             counts.runs == counts.undecided + counts.harness_failed + untested
         };
@@ -638,7 +638,7 @@ impl Tally {
     }
 
     /// The runs of the plan with an accepted failure. Retries are not among a soak's runs.
-    pub fn accepted_runs(&self, today: Day) -> u64 {
+    pub(crate) fn accepted_runs(&self, today: Day) -> u64 {
         let groups =
             self.groups.iter().filter(|(key, it)| key.is_known && self.counting(it, today) == 0);
         let failed = groups.flat_map(|(_, group)| group.failures.range(..Record::FIRST_RETRY));

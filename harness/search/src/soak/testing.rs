@@ -14,7 +14,8 @@ use super::store::log::{Omitted, Record, ShrinkResult};
 use super::tally::Tally;
 
 /// The defaults of the flags.
-pub const DEFAULTS: Criteria = Criteria { undecided_max: 0.01, runs_min: 0, allows_doubts: false };
+pub(crate) const DEFAULTS: Criteria =
+    Criteria { undecided_max: 0.01, runs_min: 0, allows_doubts: false };
 
 /// A record with this verdict and these violated checks.
 pub fn record(run: u64, verdict: Overall, violated: &[&str]) -> Record {

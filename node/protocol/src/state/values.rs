@@ -11,7 +11,7 @@ use crate::NodeId;
 use crate::trace::or_null;
 
 /// The index -1.
-pub const NO_INDEX: u64 = u64::MAX;
+pub(crate) const NO_INDEX: u64 = u64::MAX;
 
 const RECENT_MAX: usize = 16;
 
@@ -107,11 +107,11 @@ pub fn index<'de, D: Deserializer<'de>>(input: D) -> Result<u64, D::Error> {
     Ok(Index::deserialize(input)?.0)
 }
 
-pub fn optional_index<'de, D: Deserializer<'de>>(input: D) -> Result<Option<u64>, D::Error> {
+pub(crate) fn optional_index<'de, D: Deserializer<'de>>(input: D) -> Result<Option<u64>, D::Error> {
     Ok(Option::<Index>::deserialize(input)?.map(|it| it.0))
 }
 
-pub fn index_or_zero<'de, D: Deserializer<'de>>(input: D) -> Result<u64, D::Error> {
+pub(crate) fn index_or_zero<'de, D: Deserializer<'de>>(input: D) -> Result<u64, D::Error> {
     optional_index(input).map(Option::unwrap_or_default)
 }
 

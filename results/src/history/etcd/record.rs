@@ -84,7 +84,7 @@ impl Record {
     }
 
     /// Translates a `ValueRevision`. Reports before 2025 have no versions.
-    pub fn into_kv(mut self, key: Json, keys_only: bool) -> Json {
+    pub(crate) fn into_kv(mut self, key: Json, keys_only: bool) -> Json {
         let value = Some(self.value()).filter(|value| !keys_only || value != "");
         let (modified, version) = (self.nonzero("ModRevision"), self.nonzero("Version"));
         let value = value.unwrap_or_default();

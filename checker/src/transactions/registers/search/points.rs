@@ -57,7 +57,7 @@ impl<'a> Points<'a> {
     }
 
     /// The wr edges and those of process or real-time order; `None` if they have a cycle.
-    pub fn known_edges(self) -> Option<Precedence> {
+    pub(crate) fn known_edges(self) -> Option<Precedence> {
         let registers = self.registers;
         let mut links = vec![Vec::new(); STRIDE as usize * registers.took_effect.len()];
         let mut add = |from, to: Point| links[to as usize].push(Link { from, ..Link::default() });

@@ -106,7 +106,7 @@ impl Precedence {
 
     /// Visits `points` and their ancestors, as far as their positions are at least `floor`.
     /// Returns their number.
-    pub fn visit_ancestors(&mut self, points: &[Point], floor: usize) -> usize {
+    pub(crate) fn visit_ancestors(&mut self, points: &[Point], floor: usize) -> usize {
         self.traversal += 1;
         let (mut open, mut count) = (points.to_vec(), 0);
         while let Some(point) = open.pop() {

@@ -34,7 +34,7 @@ impl<'a> Replay<'a> {
 
     /// Continues to the next pair of writes whose order the schedule does not respect. Returns
     /// `None` at the end: the schedule is then valid.
-    pub fn next_conflict(&mut self, graph: &Precedence) -> Option<WriteOrder> {
+    pub(crate) fn next_conflict(&mut self, graph: &Precedence) -> Option<WriteOrder> {
         loop {
             if let Some(action) = self.points.action(*graph.order().get(self.done)?) {
                 let conflict = self.stale_read(action).or_else(|| self.overlap(action, graph));

@@ -19,7 +19,7 @@ use serde::Serialize;
 pub use probe::run_probe_if_asked;
 
 /// The hidden subcommand that runs one probe.
-pub const PROBE_SUBCOMMAND: &str = "__probe";
+pub(crate) const PROBE_SUBCOMMAND: &str = "__probe";
 
 /// The result of one probe.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

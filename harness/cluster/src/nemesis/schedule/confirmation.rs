@@ -51,7 +51,7 @@ pub fn draw(seed: u64, kinds: usize, pace: Pace) -> impl Iterator<Item = Due> + 
 
 /// Makes a drawn partition block its connections instead of resetting them. After a reset, the
 /// outage would last for the nodes' reconnect back-off, which no schedule bounds.
-pub fn keep_connections(plan: &mut Plan) {
+pub(crate) fn keep_connections(plan: &mut Plan) {
     let FaultAction::Links(links) = &mut plan.action else { return };
     for (_, _, effect) in links.iter_mut().filter(|link| link.2 == Effect::Cut) {
         *effect = Effect::Block;

@@ -27,7 +27,7 @@ pub fn all() -> impl Iterator<Item = &'static Moment> {
 
 /// The moments that a fault of this group causes in a correct cluster. A second fault at one of
 /// them interrupts the recovery from the first.
-pub fn consequences_of(group: Option<Group>) -> &'static [&'static str] {
+pub(crate) fn consequences_of(group: Option<Group>) -> &'static [&'static str] {
     let Some(group) = group else { return &[] };
     match group {
         Group::Membership => {
@@ -52,7 +52,7 @@ pub fn consequences_of(group: Option<Group>) -> &'static [&'static str] {
 /// The moment that a second fault waits for when it joins a fault of this group; `None` if it does
 /// not wait. The second fault then hits the other endpoint of the triggering message, because a
 /// leader that is isolated during a transfer still acts as leader.
-pub fn joined_at(group: Option<Group>) -> Option<&'static str> {
+pub(crate) fn joined_at(group: Option<Group>) -> Option<&'static str> {
     (group == Some(Group::Transfer)).then_some("handed-over")
 }
 

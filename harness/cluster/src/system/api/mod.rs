@@ -342,7 +342,7 @@ impl Api {
 
 impl Mistake {
     /// The line of a file that has the mistake, counted from 1.
-    pub fn line_in(&self, file: &str) -> Option<usize> {
+    pub(crate) fn line_in(&self, file: &str) -> Option<usize> {
         // The file may have the text with escapes.
         let plain = |text: &str| text.replace(['\\', '\''], "");
         let wanted = plain(self.text.lines().next()?);

@@ -130,7 +130,7 @@ impl Sequences {
         open.into_iter().take(EPISODES).map(episode).collect()
     }
 
-    pub fn is_barren(&self) -> bool {
+    pub(crate) fn is_barren(&self) -> bool {
         self.barren >= BARREN_MAX
     }
 

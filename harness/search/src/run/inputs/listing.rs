@@ -45,7 +45,7 @@ static CONFFILES: LazyLock<BTreeSet<PathBuf>> = LazyLock::new(|| {
     String::from_iter(lists.flat_map(fs::read_to_string)).lines().map(PathBuf::from).collect()
 });
 
-pub struct Lister {
+pub(crate) struct Lister {
     pub listing: Listing,
     /// The directories of installed software, builds and images.
     prefixes: BTreeSet<PathBuf>,
@@ -104,14 +104,14 @@ impl Lister {
     }
 
     /// Adds a file or a directory. With `is_whole`, a pack gets everything in the directory.
-    pub fn add_needed(&mut self, path: &Path, is_whole: bool) {
+    pub(crate) fn add_needed(&mut self, path: &Path, is_whole: bool) {
         let Some(path) = self.resolve(path) else { return };
         self.listing.trees.extend((is_whole && path.is_dir()).then(|| path.clone()));
         self.insert(path.clone(), if path.is_dir() { Use::Status } else { Use::Content });
     }
 
     /// Adds everything in [`Listing::trees`], up to `TREE_BYTES_MAX`.
-    pub fn add_trees(&mut self) {
+    pub(crate) fn add_trees(&mut self) {
         let mut bytes = 0;
         while bytes < TREE_BYTES_MAX
             && let Some(tree) = self.listing.trees.pop_first()
@@ -190,7 +190,7 @@ impl Lister {
     }
 
     /// Whether a file is a program or a library, or belongs to the system, an image or a package.
-    pub fn is_software(&self, path: &Path, mode: u32) -> bool {
+    pub(crate) fn is_software(&self, path: &Path, mode: u32) -> bool {
         self.installation(path).or(self.project(path)).is_some()
             || mode & 0o111 != 0
             || is_code(path)
@@ -225,12 +225,12 @@ impl Lister {
     }
 }
 
-pub fn is_changed_since(file: &Metadata, unix_ns: u64) -> bool {
+pub(crate) fn is_changed_since(file: &Metadata, unix_ns: u64) -> bool {
     (file.ctime() * 1_000_000_000 + file.ctime_nsec()).cast_unsigned() > unix_ns
 }
 
 /// Whether a file's name suggests a secret, or it holds a private key.
-pub fn looks_secret(path: &Path) -> bool {
+pub(crate) fn looks_secret(path: &Path) -> bool {
     let text = head(path, FILE_BYTES_MAX);
     is_secret(path) || !text.contains(&0) && memchr::memmem::find(&text, b"PRIVATE KEY").is_some()
 }

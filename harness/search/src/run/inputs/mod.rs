@@ -46,7 +46,7 @@ impl Snapshot {
 
     /// [`Snapshot::add_bundle`] for a file that was translated to TOML, such as a Compose file.
     /// `translated` holds the TOML text and the files that the original includes.
-    pub fn add_translated(
+    pub(crate) fn add_translated(
         &mut self,
         name: &str,
         prefix: &str,

@@ -130,7 +130,7 @@ impl KnownSummary {
     }
 
     /// One warning about all entries that expire soon.
-    pub fn expiry_warning(all: &[KnownSummary]) -> Option<String> {
+    pub(crate) fn expiry_warning(all: &[KnownSummary]) -> Option<String> {
         let due = all.iter().filter(|it| it.expires_soon && it.disuse != Some(Disuse::Gone));
         let first = due.clone().min_by_key(|it| &it.until)?;
         let others = match due.count() - 1 {
@@ -255,7 +255,7 @@ pub fn edits(
 }
 
 /// The edits with which the known failures accept the undecided runs that saw something suspect.
-pub fn edits_for_suspicions(tally: &Tally, today: Day) -> impl Iterator<Item = Edit> {
+pub(crate) fn edits_for_suspicions(tally: &Tally, today: Day) -> impl Iterator<Item = Edit> {
     tally.suspect_runs.unaccepted(tally.known(), today).map(|(signature, expired, _)| match expired
     {
         Some(entry) => Edit::Amend(entry, Amendment::Renewal),

@@ -170,7 +170,7 @@ impl ChangeSummary {
     }
 
     #[must_use]
-    pub fn with_outcome(self, outcome: Outcome) -> ChangeSummary {
+    pub(crate) fn with_outcome(self, outcome: Outcome) -> ChangeSummary {
         let worst = self.failures.first().map_or(Standing::InBase, |it| it.standing);
         let count = self.failures.iter().filter(|it| it.standing == worst).count() as u64;
         let (failures, runs) = (plural(count, "failure"), plural(self.runs, "run"));

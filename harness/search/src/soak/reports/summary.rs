@@ -40,7 +40,7 @@ use crate::soak::tally::unexamined::Unexamined;
 use crate::soak::tally::{CheckTally, FailureRate, Rates, Tally, add_faults};
 
 /// Version of the `summary.json` format.
-pub const SUMMARY_FORMAT: u32 = 1;
+pub(crate) const SUMMARY_FORMAT: u32 = 1;
 /// The maximum length of the lists of patterns and of undecided groups.
 const LISTED_MAX: usize = 50;
 
@@ -344,7 +344,7 @@ pub struct SystemSummary {
 }
 
 /// A cell's scenario file, relative to the soak's directory.
-pub fn scenario_of(cell: usize) -> PathBuf {
+pub(crate) fn scenario_of(cell: usize) -> PathBuf {
     PathBuf::from(format!("cells/{cell}.toml"))
 }
 

@@ -157,7 +157,7 @@ pub fn record(place: Place, result: &RunResult, thresholds: Thresholds) -> Recor
 }
 
 /// The log record of a run. Its directory supplies the steps of its findings.
-pub fn record_in(
+pub(crate) fn record_in(
     run: Option<&RunDir>,
     place: Place,
     result: &RunResult,

@@ -180,7 +180,7 @@ pub struct Record {
 }
 
 impl Record {
-    pub const FIRST_RETRY: u64 = Night::FIRST_EXTRA;
+    pub(crate) const FIRST_RETRY: u64 = Night::FIRST_EXTRA;
 
     pub fn findings(&self) -> impl Iterator<Item = &StoredFinding> {
         self.causes.iter().chain(&self.further)
