@@ -30,7 +30,6 @@ impl Missing {
         let lengths = Lengths::read(run);
         let shortened = match &lengths {
             Ok(Some(lengths)) => lengths.shortened(run),
-            // Earlier versions did not record file lengths.
             Ok(None) => Vec::new(),
             Err(error) => {
                 missing.add("checkpoints.jsonl", &format!("checkpoints.jsonl: {error}"));

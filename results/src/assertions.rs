@@ -30,7 +30,7 @@ pub fn sdk_files(node_dir: &Path, incarnation: u32) -> [PathBuf; 2] {
 }
 
 /// The file to which the SDKs' native library appends the records of all processes of an
-/// incarnation. Older runs lack it.
+/// incarnation.
 pub fn library_file(node_dir: &Path, incarnation: u32) -> PathBuf {
     node_dir.join(format!("{SDK_DIR}/{incarnation}/library.jsonl"))
 }

@@ -16,8 +16,7 @@ pub struct CoverageEvent {
     pub time: u64,
     /// The node.
     pub node: NodeId,
-    /// A file operation with the [`template`] of its path, or a site. Older runs also have the
-    /// sizes of network segments.
+    /// A file operation with the [`template`] of its path, or a site.
     pub what: String,
     /// For a file operation: the number of other file operations that the node made between `time`
     /// and this operation.

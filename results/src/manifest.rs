@@ -342,7 +342,7 @@ pub struct RunManifest {
     /// The `version` of the system with which the nodes started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub system_version: Option<String>,
-    /// The backend that executed the run; absent in old runs.
+    /// The backend that executed the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backend: Option<String>,
     /// `model.tolerates`, evaluated for the cluster size.

@@ -124,7 +124,7 @@ mod tests {
     fn a_node_may_regress_only_after_its_own_process_restarts() {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("status.jsonl");
-        let mut writer = StatusLogWriter::create(&path).unwrap();
+        let mut writer = crate::json_log::JsonLogWriter::<StatusRecord>::create(&path).unwrap();
         for (time, commit) in (0..).zip([7, 7, 7, 7, 7, 0, 0]) {
             let (node, role) = ("n1".into(), String::new());
             let (v, incarnation, term, applied) = (STATUS_FORMAT, 0, 1, 0);
@@ -162,7 +162,7 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let path = temp.path().join("status.jsonl");
         assert_eq!(read_samples(&path, &[]).unwrap().count(), 0);
-        let mut writer = StatusLogWriter::create(&path).unwrap();
+        let mut writer = crate::json_log::JsonLogWriter::<StatusRecord>::create(&path).unwrap();
         writer.write(&record).unwrap();
         writer.write(&StatusRecord { commit: 2, ..record }).unwrap();
         writer.flush().unwrap();

@@ -103,7 +103,7 @@ pub struct Internal {
     /// What `shrink` measured, if the scenario came from its file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evidence: Option<results::script::FailureEvidence>,
-    /// The type of the clients' keys; absent in old runs, which used strings.
+    /// The type of the clients' keys. Default: text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keys: Option<Keys>,
     /// The files and programs that the run depends on.
@@ -135,7 +135,7 @@ pub struct Internal {
     /// The limit on syscalls at which a soak stopped the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped_after_syscalls: Option<u64>,
-    /// The version of the digest; absent for version 1 in old runs.
+    /// The version of the digest. Default: 1.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest_format: Option<u32>,
     /// Whether kills discard state by design: the system is not durable, or does not promise to
@@ -170,7 +170,7 @@ pub struct Internal {
     /// Whether some episodes did not take place in full.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_partial_episodes: bool,
-    /// The kind of each item of `breaches`. Empty in old runs.
+    /// The kind of each item of `breaches`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub breach_kinds: Vec<BreachKind>,
     /// In traced lockstep: what must be equal for the seed to repeat.

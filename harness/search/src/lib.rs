@@ -25,12 +25,3 @@ pub mod shrink;
 pub mod situations;
 pub mod soak;
 pub mod tradeoff;
-
-use serde_json::{Value as Json, json};
-
-/// Removes the fields that are null or empty, so that those which a version adds change nothing.
-fn without_empty_fields(json: Json) -> Json {
-    let Json::Object(fields) = json else { return json };
-    let fields = fields.into_iter().map(|(key, value)| (key, without_empty_fields(value)));
-    fields.filter(|(_, it)| ![json!(null), json!([]), json!({})].contains(it)).collect()
-}

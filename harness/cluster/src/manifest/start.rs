@@ -97,7 +97,7 @@ impl Start {
         written.map_err(|source| Error::Io { doing: "write", path, source })
     }
 
-    /// The starts of a run, in order. Old runs have none.
+    /// The starts of a run, in order.
     pub fn all(run: &RunDir) -> Result<Vec<Start>, String> {
         let path = Start::path(run);
         if !path.exists() {

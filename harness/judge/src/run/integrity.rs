@@ -28,7 +28,7 @@ pub struct FileDamage {
 }
 
 impl FileDamage {
-    /// Compares the files with their recorded lengths. If an older version recorded no lengths, the
+    /// Compares the files with their recorded lengths. If the run has none, the
     /// files only have to exist.
     pub fn of(run: &RunDir, manifest: &Manifest) -> FileDamage {
         let (lengths, unverifiable) = match recorded(run, manifest) {

@@ -6,12 +6,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use cluster::manifest::Manifest;
 use cluster::secrets::FILLER;
 use results::{Error, RunDir, compressed};
 use serde_json::Value as Json;
-
-use crate::without_empty_fields;
 
 /// The first line at which a replay differs from the recorded run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,21 +45,12 @@ pub fn first_difference(
 
     let (faults, history) = (recorded.faults(), recorded.history());
     let lines_of_both = |one: &Path, other: &Path| Ok::<_, Error>((lines(one)?, lines(other)?));
-    let (one, mut other) = lines_of_both(&faults, &now.faults())?;
-    // Versions differ in whether they write a fault's empty fields.
-    for (recorded, now) in one.iter().zip(&mut other) {
-        let meaning = |line| serde_json::from_str(line).ok().map(without_empty_fields);
-        if meaning(recorded).is_some_and(|it| Some(it) == meaning(now)) {
-            now.clone_from(recorded);
-        }
-    }
+    let (one, other) = lines_of_both(&faults, &now.faults())?;
     compare("faults".into(), faults, one, other);
     let (one, other) = lines_of_both(&history, &now.history())?;
     compare("history".into(), history, one, other);
 
     let logged = messages(recorded)?;
-    // Versions whose manifests do not name the backend did not log the messages of traced runs.
-    let predates_log = || Manifest::read(&recorded.manifest()).is_ok_and(|it| it.backend.is_none());
     let again = messages(now)?;
     // Compare regardless of order: decoded messages are appended to the log at each flush, and the
     // time of a flush depends on the wall clock.
@@ -74,7 +62,7 @@ pub fn first_difference(
         part.iter().all(|line| rest.any(|it| it == line))
     };
     let is_same = logged == again || (was_cut_off || logged.len() == again.len()) && is_included();
-    if !is_same && (!logged.is_empty() || !predates_log()) {
+    if !is_same {
         compare("messages".into(), recorded.messages(), logged, again);
     }
 

@@ -29,7 +29,7 @@ impl Prepared {
         has_failed: bool,
     ) -> Result<(), results::Error> {
         let (system, places) = (&self.built.system, &self.built.places);
-        // Whitewater alone repeats the reference Raft. Replays of old runs record no lookups.
+        // Whitewater alone repeats the reference Raft.
         if self.is_packed()
             || used.is_empty()
                 && (self.backend().is_traced()

@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use crate::run::inputs::normalized;
-use crate::without_empty_fields;
 
 /// The keys whose defaults changed while plans did not record [`Given`].
 const MOVED_DEFAULTS: [&str; 6] =
@@ -162,6 +161,13 @@ impl Cell {
 fn without_secrets(value: Json) -> Json {
     serde_json::from_str(&seen::mask().record(&value.to_string(), Quoting::Numbers))
         .unwrap_or(value)
+}
+
+/// Removes the fields that are null or empty, so that those which a version adds change nothing.
+fn without_empty_fields(json: Json) -> Json {
+    let Json::Object(fields) = json else { return json };
+    let fields = fields.into_iter().map(|(key, value)| (key, without_empty_fields(value)));
+    fields.filter(|(_, it)| ![json!(null), json!([]), json!({})].contains(it)).collect()
 }
 
 #[cfg(test)]

@@ -341,8 +341,7 @@ pub(super) trait Driver {
 
             Action::Invoke(invoke) => sim.records.invoke(sim.now, &invoke),
             Action::Complete(complete) => sim.records.complete(sim.now, &complete),
-            // A late completion is not part of the digest: the messages already determine it, and
-            // earlier versions discarded it.
+            // A late completion is not part of the digest: the messages already determine it.
             Action::CompleteLate(late) => sim.records.write(|it| it.complete_late(sim.now, &late)),
             Action::Fault(event) => sim.record_fault(event),
             Action::Flush => self.flush(),

@@ -5,8 +5,8 @@
 
 mod absent_values;
 mod buffered;
+mod dialect;
 mod earliest;
-mod format_quirks;
 mod full_counterexample;
 mod headline;
 pub(super) mod initial_value;
@@ -36,7 +36,7 @@ use crate::JudgeError;
 use crate::finding::{Checked, Findings};
 use crate::watch::Watch;
 use buffered::Rules;
-use format_quirks::FormatQuirks;
+use dialect::Dialect;
 use full_counterexample::{FullCounterexample, full_counterexample};
 use reading::{PassResult, Sink, read};
 use verification::check_and_verify;
@@ -328,7 +328,7 @@ fn judge_normalised(
         buffered::judge(operations, &rules).map_err(|problem| request.refused(&problem))?;
     let mut judged = Judged {
         verdict: Some(checked.verdict),
-        ignored: read.reading.quirks.ignored,
+        ignored: read.reading.dialect.ignored,
         note: match sentinel {
             Some((line, sentinel)) => {
                 let note =
@@ -421,11 +421,10 @@ fn conclude(read: PassResult<'_>) -> Result<Judged, JudgeError> {
     reading.model = Some(model);
     reading.open_stream(kind, None)?;
 
-    let FormatQuirks {
-        puts_scalar, puts_collection, collection_read, has_key, has_keyless, ..
-    } = reading.quirks;
+    let Dialect { puts_scalar, puts_collection, collection_read, has_key, has_keyless, .. } =
+        reading.dialect;
     let has_mixed_keys = has_key && has_keyless && kind != ModelKind::MultiRegister;
-    let is_ambiguous = has_mixed_keys || reading.quirks.has_sentinel;
+    let is_ambiguous = has_mixed_keys || reading.dialect.has_sentinel;
     if let (ModelKind::CasRegister, None, Some(line), true, false) =
         (kind, request.model, collection_read, puts_scalar, puts_collection)
     {
@@ -472,7 +471,7 @@ fn conclude(read: PassResult<'_>) -> Result<Judged, JudgeError> {
         Sink::Held(_) => (valid_without_operations(), None),
     };
 
-    let (verdict, ignored) = (Some(verdict), reading.quirks.ignored);
+    let (verdict, ignored) = (Some(verdict), reading.dialect.ignored);
     let undecided = Judged::new(request, model, tally, extent);
     Ok(Judged { verdict, ignored, is_ambiguous, verification, ..undecided })
 }

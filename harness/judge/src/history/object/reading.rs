@@ -11,7 +11,7 @@ use checker::value::Value;
 use results::history::{HistoryReader, is_transaction};
 
 use super::CheckRequest;
-use super::format_quirks::FormatQuirks;
+use super::dialect::Dialect;
 use super::names::Names;
 use crate::JudgeError;
 use crate::history::findings::Extent;
@@ -39,7 +39,7 @@ pub struct Pass<'a> {
     pub guess: ModelInference,
     pub model: Option<Model>,
     pub sink: Sink<'a>,
-    pub quirks: FormatQuirks,
+    pub dialect: Dialect,
     pub names: Names,
     /// The number of `info` events that complete no operation.
     pub annotations: u64,
@@ -49,7 +49,7 @@ impl<'a> Pass<'a> {
     fn take(&mut self, event: Event) -> Result<(), JudgeError> {
         if !self.request.is_of_run {
             let role = self.names.role(&event.f);
-            self.quirks.observe(&event, role);
+            self.dialect.observe(&event, role);
         }
         if self.model.is_none() {
             self.guess.observe(&event);
@@ -125,9 +125,9 @@ impl<'a> Pass<'a> {
         };
         // The checker's `multi-register` ignores keys, so the history must be split by key first.
         let has_stores =
-            self.quirks.has_key && self.model == Some(Model::Standard(ModelKind::MultiRegister));
+            self.dialect.has_key && self.model == Some(Model::Standard(ModelKind::MultiRegister));
         !self.request.is_of_run
-            && (has_other_result || has_stores || self.quirks.need_normalising())
+            && (has_other_result || has_stores || self.dialect.need_normalising())
     }
 }
 
@@ -167,7 +167,7 @@ pub fn read<'a>(
         guess: ModelInference::default(),
         model: request.model,
         sink,
-        quirks: FormatQuirks::default(),
+        dialect: Dialect::default(),
         names: Names::default(),
         annotations: 0,
     };

@@ -306,7 +306,7 @@ impl Writer<'_> {
             self.lose("watching the further processes of a node for exits");
             self.code += "doubt 'the further processes of a node were not watched'\n";
         } else if self.requests.client.is_some_and(|it| it.get(&["processes"]).is_some()) {
-            // Earlier versions did not record their commands.
+            // The run has no record of their commands.
             self.lose("the further processes of a node");
         }
         if self.steps.omitted > 0 {

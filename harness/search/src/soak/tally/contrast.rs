@@ -410,7 +410,7 @@ impl Contrast {
         self.merge(soaks.iter().filter_map(read).max_by_key(|it| it.runs).unwrap_or_default());
     }
 
-    /// The counts in a soak's directory. An older soak has none.
+    /// The counts in a soak's directory.
     fn read(folder: &Path) -> Result<Contrast, String> {
         let path = folder.join(FILE_NAME);
         if !path.exists() {

@@ -13,7 +13,7 @@ use results::history::is_transaction;
 use super::names::Role;
 
 #[derive(Debug, Default)]
-pub struct FormatQuirks {
+pub struct Dialect {
     pub has_key: bool,
     pub has_keyless: bool,
     pub has_drain: bool,
@@ -33,7 +33,7 @@ pub struct FormatQuirks {
     arguments: HashMap<i64, Value>,
 }
 
-impl FormatQuirks {
+impl Dialect {
     pub fn observe(&mut self, event: &Event, role: Role) {
         if role.may_drop_result && self.ignored.is_none() {
             self.observe_update(event);
