@@ -95,8 +95,7 @@ impl Digest {
     /// Adds a fault event.
     pub fn fault(&mut self, event: &FaultEvent) {
         let field = serde_json::to_string(event).expect("a fault event is JSON");
-        // Earlier versions omitted this list of a power loss if it was empty.
-        self.add(Part::Faults, field.replace(r#","not_covered":[]"#, "").as_bytes());
+        self.add(Part::Faults, field.as_bytes());
     }
 
     /// Adds a number.
