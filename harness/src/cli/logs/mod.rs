@@ -127,12 +127,12 @@ fn of_group(
     filter: &Filter,
 ) -> Result<RunDir, String> {
     if let Some(name) = &arguments.group {
-        let groups = Observed::read(run, &**manifest).ok().flatten().unwrap_or_default().groups;
+        let groups = Observed::read(run, manifest).ok().flatten().unwrap_or_default().groups;
         let group = groups.iter().position(|it| it == name).map(|at| run.of_group(at));
         return group.ok_or_else(|| format!("unknown group {name:?}: this run has {groups:?}"));
     }
 
-    let checks = judge::stored_verdict(&run).map(|it| it.checks).unwrap_or_default();
+    let checks = judge::stored_verdict(run).map(|it| it.checks).unwrap_or_default();
     let (run, group) = shown_group(run, &checks);
     if let Some(group) = group.filter(|_| filter.kinds.contains(&Kind::Trace)) {
         output::print_note(&format!("trace events are those of Raft group {group} (--group)"));
