@@ -36,6 +36,7 @@ type node struct {
 	storage      *raft.MemoryStorage
 	journal      *ww.Journal[[]byte]
 	asyncStorage bool
+	atomicWrites bool
 	// While blocked on a sync, the node queues its inputs.
 	blocked bool
 	inputs  []func()
@@ -73,6 +74,7 @@ func start(host *ww.Node) ww.Handler {
 	n := &node{
 		Node: host, names: host.Nodes(), storage: raft.NewMemoryStorage(),
 		asyncStorage:     ww.Option(host.Launch, "async_storage", false),
+		atomicWrites:     ww.Option(host.Launch, "atomic_writes", true),
 		snapshotEntries:  max(ww.Option[uint64](host.Launch, "snapshot_entries", 1000), 1),
 		forwarding:       ww.Option(host.Launch, "forwarding", false),
 		followerReads:    ww.Option(host.Launch, "follower_reads", false),

@@ -62,7 +62,12 @@ func hardStateOf(record *raftpb.Message) (hard *raftpb.HardState, exists bool) {
 
 // persist writes a record, and calls done once its sync, if any, and all earlier ones have completed.
 func (n *node) persist(record *raftpb.Message, sync bool, done func()) {
-	if _, hasHardState := hardStateOf(record); hasHardState || record.Snapshot != nil || len(record.Entries) > 0 {
+	_, hasHardState := hardStateOf(record)
+	// With asynchronous storage, an earlier record may still be on its way to n.storage.
+	maySplit := !n.atomicWrites && !n.asyncStorage && !n.isEmpty() && record.Snapshot == nil
+	if maySplit && hasHardState && len(record.Entries) > 0 {
+		n.appendInTwoSteps(record)
+	} else if hasHardState || record.Snapshot != nil || len(record.Entries) > 0 {
 		n.journal.Append(marshal(record))
 	}
 	if sync {
@@ -72,6 +77,15 @@ func (n *node) persist(record *raftpb.Message, sync bool, done func()) {
 		n.store(record)
 		done()
 	})
+}
+
+// appendInTwoSteps syncs a record's entries before it writes its commit index.
+func (n *node) appendInTwoSteps(record *raftpb.Message) {
+	stored, _, err := n.storage.InitialState()
+	ww.Check(err)
+	n.journal.Append(marshal(&raftpb.Message{Entries: record.Entries, Term: record.Term, Vote: record.Vote, Commit: pointer(stored).Commit}))
+	n.journal.Sync()
+	n.journal.Append(marshal(&raftpb.Message{Term: record.Term, Vote: record.Vote, Commit: record.Commit}))
 }
 
 // store makes a record visible to the library.

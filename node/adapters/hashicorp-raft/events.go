@@ -28,10 +28,6 @@ type events struct {
 
 	// The durable term.
 	term uint64
-	// The highest term in the log. It can exceed term: if a node leads twice in a row, a
-	// replication goroutine of its earlier term may send entries of the later one, and followers
-	// accept them.
-	logTerm uint64
 	// The latest durable vote, and its term.
 	vote     string
 	voteTerm uint64
@@ -72,7 +68,7 @@ func newEvents(launch *ww.Launch, j *journal) *events {
 func (e *events) configured(members members) {
 	if members.index != e.members.index || !slices.Equal(members.voters, e.members.voters) {
 		e.members = members
-		e.trace.Event(e.now(), "cfg", ww.Fields{"idx": members.index, "voters": members.voters, "learners": members.learners})
+		e.trace.Event(e.term, "cfg", ww.Fields{"idx": members.index, "voters": members.voters, "learners": members.learners})
 	}
 }
 
@@ -80,12 +76,9 @@ func (e *events) configured(members members) {
 func (e *events) committed(index uint64) {
 	if index > e.commit {
 		e.commit = index
-		e.trace.Event(e.now(), "commit", ww.Fields{"idx": index, "src": e.leader})
+		e.trace.Event(e.term, "commit", ww.Fields{"idx": index, "src": e.leader})
 	}
 }
-
-// now returns the latest term that the node knows of.
-func (e *events) now() uint64 { return max(e.term, e.logTerm) }
 
 // stored traces entries that were added to the log and are durable.
 func (e *events) stored(entries []*entry) {
@@ -94,25 +87,29 @@ func (e *events) stored(entries []*entry) {
 	}
 	e.mutex.Lock()
 	defer e.mutex.Unlock()
-	e.logTerm = max(e.logTerm, entries[len(entries)-1].Log.Term)
 	if e.role == "leader" && entries[0].Log.Type == raft.LogConfiguration {
 		// A configuration change depends on commits that the state machine may not have seen yet,
 		// so trace the library's commit index first.
 		e.committed(e.library.Load().CommitIndex())
 	}
-	e.trace.Event(e.now(), "append", ww.Fields{"src": e.leader, "ents": entriesOf(entries)})
+	fields := ww.Fields{"src": e.leader, "ents": entriesOf(entries)}
+	if e.role != "leader" {
+		// The library stores a request's term before its entries.
+		fields["request_term"] = e.term
+	}
+	e.trace.Event(e.term, "append", fields)
 	for _, entry := range entries {
 		if entry.Log.Type == raft.LogConfiguration {
 			e.configured(membersOf(entry.Log.Index, raft.DecodeConfiguration(entry.Log.Data)))
 		}
 	}
-	e.trace.Event(e.now(), "synced", ww.Fields{"idx": entries[len(entries)-1].Log.Index})
+	e.trace.Event(e.term, "synced", ww.Fields{"idx": entries[len(entries)-1].Log.Index})
 }
 
 func (e *events) truncated(from uint64, remaining members) {
 	e.mutex.Lock()
 	defer e.mutex.Unlock()
-	e.trace.Event(e.now(), "trunc", ww.Fields{"from_idx": from, "reason": "conflicts with the leader's log"})
+	e.trace.Event(e.term, "trunc", ww.Fields{"from_idx": from, "reason": "conflicts with the leader's log"})
 	if from <= e.members.index {
 		e.configured(remaining)
 	}
@@ -175,7 +172,7 @@ func (e *events) observed(observation *raft.Observation, j *journal) bool {
 		e.mutex.Lock()
 		defer e.mutex.Unlock()
 		e.role = strings.ToLower(data.String())
-		e.trace.Event(e.now(), "step", ww.Fields{"role": e.role, "reason": ""})
+		e.trace.Event(e.term, "step", ww.Fields{"role": e.role, "reason": ""})
 		if data == raft.Leader {
 			granted := slices.Compact(slices.Sorted(slices.Values(e.granted[e.term])))
 			e.trace.Event(e.term, "leader", ww.Fields{"last": index, "last_term": term, "granted_by": granted})
@@ -190,13 +187,13 @@ func (e *events) applied(entry ww.Entry, request *ww.Request, reply ww.Reply) {
 	e.mutex.Lock()
 	defer e.mutex.Unlock()
 	e.committed(entry.Index)
-	e.trace.Apply(e.now(), entry, request, reply)
+	e.trace.Apply(e.term, entry, request, reply)
 }
 
 func (e *events) snapshot(operation string, info snapshotInfo) {
 	e.mutex.Lock()
 	defer e.mutex.Unlock()
-	e.trace.Event(e.now(), "snap", ww.Fields{
+	e.trace.Event(e.term, "snap", ww.Fields{
 		"op": operation, "idx": info.index, "snap_term": info.term, "ch": info.chain,
 		"sm_hash": info.hash, "cfg": info.members.voters,
 	})

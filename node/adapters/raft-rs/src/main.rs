@@ -35,6 +35,7 @@ struct Replica {
     events: Events,
     reporter: Option<Reporter>,
     snapshot_entries: u64,
+    deposes_removed_leader: bool,
     election_ticks: usize,
     /// Received messages that wait for a snapshot install, or that `next_message` holds back.
     inbox: VecDeque<Message>,
@@ -86,6 +87,7 @@ impl Node for Replica {
             events,
             reporter: std::env::var_os("STATE_LINES").map(|_| Reporter::default()),
             snapshot_entries: launch.option("snapshot_entries", Json::as_u64).max(1),
+            deposes_removed_leader: launch.option("depose_removed_leader", Json::as_bool),
             election_ticks: election_tick,
             inbox: VecDeque::new(),
             pending: VecDeque::new(),
@@ -268,8 +270,9 @@ impl Replica {
             state.members = self.node.apply_conf_change(&change).or_exit("change the members");
             state.members_index = entry.index;
             io.trace(term, "cfg", events::members(&io.launch, state));
-            // The library leaves it to the application to depose a leader that is not a voter.
-            if self.node.raft.state == StateRole::Leader && !self.node.raft.promotable() {
+            // The library lets a leader that is no longer a voter go on leading.
+            let raft = &self.node.raft;
+            if self.deposes_removed_leader && raft.state == StateRole::Leader && !raft.promotable() {
                 self.node.raft.become_follower(term, INVALID_ID);
             }
         }
