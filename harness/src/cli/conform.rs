@@ -41,6 +41,9 @@ pub struct Arguments {
     /// Run only these scenarios of the Raft suite, such as `figure-8`, or `costs`.
     #[arg(long, value_name = "ID", value_delimiter = ',', requires = "raft")]
     case: Vec<String>,
+    /// Open bugs that do not fail the Raft suite (a TOML file; docs/guide/soak.md#known-failures).
+    #[arg(long, value_name = "FILE", requires = "raft")]
+    known: Option<PathBuf>,
     /// Use only this mode: `tcp`, `stdio` or `lockstep`.
     #[arg(long, help_heading = "System")]
     mode: Option<Mode>,
@@ -85,6 +88,8 @@ enum Format {
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let runtime = runtime()?;
     let interrupts = Interrupts::listen(runtime.handle(), &Terminal);
+    let known = super::known::read(arguments.known.as_deref())
+        .map_err(search::executor::frontend::usage)?;
     let request = Request {
         scenario: PartialSettings {
             system: Some(arguments.system.clone()),
@@ -99,6 +104,9 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         frontend: &Terminal,
         runtime: runtime.handle(),
         interrupts: &interrupts,
+        is_known: &|verdict, run| {
+            super::known::remainder(&known, verdict, Some(run)) == results::Overall::Valid
+        },
     };
 
     let (suite, results) = if arguments.raft {
@@ -143,7 +151,7 @@ fn print(report: &Report) {
             Status::Pass => GREEN,
             Status::Fail => RED,
             Status::NotOffered => DIM,
-            Status::NotReached | Status::Missed => YELLOW,
+            Status::Known | Status::NotReached | Status::Missed => YELLOW,
         };
         let (label, title) = ((style, row.status.label()), format!("{}: {}", row.id, row.title));
         if row.detail.is_empty() {
@@ -163,13 +171,28 @@ fn print(report: &Report) {
     }
     print_options(&mut page, &report.options);
     print_costs(&mut page, &report.costs);
+    print_failures(&mut page, report);
 
-    let counts =
-        Status::ALL.into_iter().filter(|it| *it != Status::Missed || report.count(*it) > 0);
+    let is_rare = |it: Status| matches!(it, Status::Known | Status::Missed);
+    let counts = Status::ALL.into_iter().filter(|it| !is_rare(*it) || report.count(*it) > 0);
     let counts = Vec::from_iter(counts.map(|it| format!("{} {}", report.count(it), it.label())));
     page.gap();
     page.paragraph(0, &format!("{}: {}", report.system, counts.join(", ")));
     output::print(page);
+}
+
+/// One bug often fails many cases.
+fn print_failures(page: &mut Page, report: &Report) {
+    let failures = report.failures();
+    if failures.is_empty() {
+        return;
+    }
+
+    page.gap();
+    page.paragraph(0, "Failures by signature:");
+    for (signature, ids) in failures {
+        page.paragraph(2, &super::text::plain(&format!("`{signature}`: {}", ids.join(", "))));
+    }
 }
 
 fn print_options(page: &mut Page, options: &Coverage) {

@@ -33,6 +33,8 @@ pub struct Request<'a> {
     pub frontend: &'a dyn Frontend,
     pub runtime: &'a Handle,
     pub interrupts: &'a Interrupts,
+    /// Whether a run has only known failures.
+    pub is_known: &'a (dyn Fn(&results::RunVerdict, &results::RunDir) -> bool + Sync),
 }
 
 /// Checks the contract of the nodes and their client program, and whether a workload that reaches

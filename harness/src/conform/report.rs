@@ -1,7 +1,9 @@
 //! The result of a conformance check: one row per rule or scenario.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use judge::signature::Signature;
 use results::exit_code;
 use search::files::junit;
 use serde::Serialize;
@@ -16,6 +18,8 @@ pub enum Status {
     /// The rule or scenario was exercised, and the system passed.
     Pass,
     Fail,
+    /// Every failure of the scenario is in the `--known` file.
+    Known,
     /// The rule or scenario needs an optional feature that the system lacks, or the system file
     /// declares that it cannot occur.
     NotOffered,
@@ -26,13 +30,14 @@ pub enum Status {
 }
 
 impl Status {
-    pub const ALL: [Status; 5] =
-        [Self::Pass, Self::Fail, Self::NotOffered, Self::NotReached, Self::Missed];
+    pub const ALL: [Status; 6] =
+        [Self::Pass, Self::Fail, Self::Known, Self::NotOffered, Self::NotReached, Self::Missed];
 
     pub fn label(self) -> &'static str {
         match self {
             Self::Pass => "pass",
             Self::Fail => "fail",
+            Self::Known => "known",
             Self::NotOffered => "skipped",
             Self::NotReached => "inconclusive",
             Self::Missed => "missed",
@@ -49,6 +54,9 @@ pub struct Row {
     /// What was observed; may be empty.
     pub detail: String,
     pub fix: Option<String>,
+    /// The causes of a violation in the Raft suite.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub signatures: Vec<Signature>,
     /// The run that demonstrates the outcome.
     pub run_dir: Option<PathBuf>,
 }
@@ -78,9 +86,10 @@ impl Report {
         self.rows.iter().filter(|row| row.status == status).count()
     }
 
-    /// The exit code. It is 0 only if some row passed, and all others were skipped.
+    /// The exit code. It is 0 only if some row passed or is known, and all others were skipped.
     pub fn exit_code(&self) -> u8 {
-        let (passed, skipped) = (self.count(Status::Pass), self.count(Status::NotOffered));
+        let passed = self.count(Status::Pass) + self.count(Status::Known);
+        let skipped = self.count(Status::NotOffered);
         if self.count(Status::Fail) > 0 {
             exit_code::VIOLATION
         } else if passed > 0 && passed + skipped == self.rows.len() {
@@ -88,6 +97,15 @@ impl Report {
         } else {
             exit_code::UNKNOWN
         }
+    }
+
+    /// The ids of the failed rows, by each of their signatures.
+    pub fn failures(&self) -> BTreeMap<&Signature, Vec<&str>> {
+        let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for row in self.rows.iter().filter(|row| row.status == Status::Fail) {
+            row.signatures.iter().for_each(|it| all.entry(it).or_default().push(row.id.as_str()));
+        }
+        all
     }
 
     /// JUnit XML, with one test case per row.
@@ -109,7 +127,7 @@ impl Row {
                 let details = fix.chain(run).collect();
                 junit::Status::Failed { message: self.detail.clone(), kind: None, details }
             }
-            Status::NotOffered => junit::Status::Skipped(message),
+            Status::Known | Status::NotOffered => junit::Status::Skipped(message),
             Status::NotReached | Status::Missed => junit::Status::Error(message),
         }
     }
@@ -129,7 +147,7 @@ mod tests {
         ] {
             let row = |status| {
                 let (id, title, detail) = Default::default();
-                Row { id, title, status, detail, fix: None, run_dir: None }
+                Row { id, title, status, detail, fix: None, signatures: Vec::new(), run_dir: None }
             };
             let (system, seed, options, costs) = Default::default();
             let rows = vec![row(Status::Pass), row(second)];

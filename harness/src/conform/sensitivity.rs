@@ -219,5 +219,13 @@ fn findings(verdict: &RunVerdict) -> String {
 
 fn row(id: &str, title: &str, (status, detail): (Status, String), dir: Option<RunDir>) -> Row {
     let run_dir = dir.map(|it| it.path().to_owned());
-    Row { id: id.to_owned(), title: title.to_owned(), status, detail, fix: None, run_dir }
+    Row {
+        id: id.to_owned(),
+        title: title.to_owned(),
+        status,
+        detail,
+        fix: None,
+        signatures: Vec::new(),
+        run_dir,
+    }
 }

@@ -23,7 +23,7 @@ fn the_reference_node_passes_every_scenario_that_it_can_reach() {
     let scene = Scene::new("raft-suite");
     let report = scene.whitewater(SUITE).expect(VALID).json();
     let rows = report["rows"].as_array().unwrap();
-    assert_eq!(rows.len(), 40);
+    assert_eq!(rows.len(), 41);
     // Its leader pipelines entries, so it never sends a snapshot of a follower's prefix.
     // Its system file promises nothing under partial partitions.
     let unoffered = ["snapshot-prefix", "leader-sends-only", "follower-sends-only", "one-link"];
@@ -85,6 +85,31 @@ fn each_scenario_catches_its_seeded_bug() {
 
 #[test]
 #[ignore = "second tier"]
+fn a_failure_is_named_by_its_signature_and_can_be_known() {
+    let scene = Scene::new("raft-suite-known");
+    let suite = |flags: &str| {
+        scene.whitewater(&format!("conform raft --raft --bug quorum-one-short --out out {flags}"))
+    };
+    for (case, cites_rule) in [("split-vote", true), ("deposed-read", false)] {
+        let words = suite(&format!("--case {case}")).words();
+        assert_eq!(words.contains("breaks this rule"), cites_rule, "{words}");
+    }
+
+    let words = suite("--case split-vote").expect(VIOLATION).words();
+    assert!(words.contains("Failures by signature: `election-safety"), "{words}");
+
+    let entry = |check: &str| {
+        format!("[[failure]]\nsignature = '{check}'\nreason = 'open'\nuntil = 2999-01-01\n")
+    };
+    scene.file("other.toml", entry("read-safety"));
+    suite("--case split-vote --known other.toml").expect(VIOLATION);
+    let checks = ["election-safety", "commit-safety", "leader-completeness", "log-matching"];
+    scene.file("known.toml", checks.map(entry).concat());
+    assert!(suite("--case split-vote --known known.toml").expect(VALID).words().contains("known"));
+}
+
+#[test]
+#[ignore = "second tier"]
 fn state_lines_reveal_a_broken_rule_of_the_paper_in_each_case() {
     assert_revealed(|flaws| &flaws[..1]);
 }
@@ -106,9 +131,9 @@ fn the_reference_node_makes_progress_under_partial_partitions() {
     let promises = "[promises]\npartial_partitions = true\nreplies = true\nadmin_requests = true";
     let system = scene.file("s.toml", raft.replace("[promises]", promises));
 
-    let cases = "leader-sends-only,follower-sends-only,one-link,removed-node,first-read,transfers,membership-steps";
+    let cases = "leader-sends-only,follower-sends-only,one-link,removed-node,first-read,transfers,membership-steps,idle-link";
     let suite = format!("conform {system} --raft --case {cases} --out out");
-    assert!(scene.whitewater(&suite).expect(VALID).words().contains("7 pass"));
+    assert!(scene.whitewater(&suite).expect(VALID).words().contains("8 pass"));
 }
 
 #[test]

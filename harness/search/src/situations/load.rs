@@ -195,11 +195,11 @@ impl Load {
         }
     }
 
-    fn drop_inbound(&mut self, node: Node) {
+    fn drop_inbound(&mut self, node: Node, heard: &[Node]) {
         self.demand_only_if_promised();
 
         // Over TCP, a reset would end both directions of a connection.
-        let links = self.links(&self.others(&[node]), &[node]);
+        let links = self.links(&self.others(&[&[node], heard].concat()), &[node]);
         self.sever("partition-one-way", &[node], links, false);
     }
 
@@ -286,12 +286,14 @@ pub(crate) fn membership_steps(load: &mut Load, _: bool) {
     );
 }
 
-pub(crate) fn leader_sends_only(load: &mut Load, _: bool) {
-    load.drop_inbound(LEADER);
+pub(crate) fn leader_sends_only(load: &mut Load, hears_one: bool) {
+    // Of three nodes, the leader and one follower are a majority.
+    let hears_one = hears_one && load.nodes.len() > 3;
+    load.drop_inbound(LEADER, if hears_one { &[FOLLOWER] } else { &[] });
 }
 
 pub(crate) fn follower_sends_only(load: &mut Load, _: bool) {
-    load.drop_inbound(FOLLOWER);
+    load.drop_inbound(FOLLOWER, &[]);
 }
 
 pub(crate) fn one_link(load: &mut Load, resets: bool) {

@@ -164,7 +164,9 @@ pub fn membership_steps(record: &Record) -> Reached {
 pub fn leader_sends_only(record: &Record) -> Reached {
     let fault = Fault::of(record)?;
     require(fault.links_to_leader() == fault.links.len(), "the fault missed the leader")?;
-    let what = format!("while the leader {} received nothing", fault.leader);
+    let is_deaf = fault.links.len() + 1 == record.nodes.len();
+    let heard = if is_deaf { "received nothing" } else { "heard only one follower" };
+    let what = format!("while the leader {} {heard}", fault.leader);
     under_partial_partition(record, &fault, what)
 }
 

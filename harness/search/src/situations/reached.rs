@@ -441,6 +441,21 @@ pub(crate) fn idle_leader(record: &Record) -> Reached {
     }
 }
 
+pub(crate) fn idle_link(record: &Record) -> Reached {
+    let period = record.mark(0)?;
+    let leader =
+        record.leading(1, *period.start()).ok_or("the link was not one of the leader's")?;
+    let [own, other] = [1, 2].map(|it| record.at(it, *period.start()).end());
+    require(own == other, "the follower's log was behind")?;
+
+    let what = format!("{} could not reach {}", leader.node, record.id(2));
+    if record.leads_at(leader, *period.end()) {
+        return reached(format!("{what}, and led for 10 more election timeouts"));
+    }
+    let evidence = format!("{what}, and was deposed although it had a majority");
+    stalled_if_promised(record.promises.partial_partitions, "partial_partitions", &evidence)
+}
+
 pub(crate) fn stale_append(record: &Record) -> Reached {
     let held = record.mark(0)?;
     let old = record.leading(1, *held.start()).ok_or("the messages were not a leader's")?;
@@ -610,18 +625,18 @@ pub(crate) fn snapshot_boundary(record: &Record) -> Reached {
 
 pub(crate) fn compacted_vote(record: &Record) -> Reached {
     let period = record.mark(0)?;
-    let views = [2, 3].map(|it| record.at(it, *period.start()));
+    let voter = record.at(3, *period.start());
+    // Only an installed snapshot is known to leave no entry in the log.
+    let is_last = |it: &TraceEvent| matches!(&it.kind, TraceKind::Snap(snap) if snap.op == "install" && snap.idx == voter.end().1);
     require(
-        views.iter().all(|it| it.snapshot > 0 && it.snapshot == it.end().1),
-        "the voters did not compact their whole logs",
+        record.of(record.id(3)).any(is_last),
+        "no voter installed a snapshot that replaced its whole log",
     )?;
-    require(
-        [2, 3].into_iter().any(|it| refused(record, it, 5, &period)),
-        "no free voter refused the outdated candidate",
-    )?;
+    require(refused(record, 3, 5, &period), "that voter was not free, or was not asked")?;
     reached(format!(
-        "nodes that had compacted all {} entries refused {}, and then elected a leader",
-        views[0].snapshot,
+        "{} had only the snapshot at index {}, refused {}, and then took part in an election",
+        record.id(3),
+        voter.snapshot,
         record.id(5)
     ))
 }

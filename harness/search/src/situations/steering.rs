@@ -240,6 +240,14 @@ pub fn idle_leader(script: &mut Script, last_is_down: bool) {
     script.mark();
 }
 
+/// Without writes, the follower's log stays up to date, so only the others' leases keep it from winning.
+pub fn idle_link(script: &mut Script, is_one_way: bool) {
+    script.establish(1);
+    let topology = only(&ALL).without((1, 2));
+    script.hold(if is_one_way { topology } else { topology.without((2, 1)) }, 10.0);
+    script.mark();
+}
+
 pub fn stale_append(script: &mut Script, reaches_candidate: bool) {
     let links = [(1, 2), (1, 3), (1, 4)];
     script.establish(1);
@@ -453,7 +461,13 @@ pub fn snapshot_boundary(script: &mut Script, at_first_entry: bool) {
 }
 
 pub fn compacted_vote(script: &mut Script, restarts: bool) {
-    compact(script, 4);
+    // A node may keep entries before a snapshot that it takes, so node 3 must install its own.
+    script.establish(1);
+    script.replicate(&[1, 2, 4], 12);
+    script.replicate(&[1, 2, 4], [1, 2, 0][script.attempt as usize % 3]);
+    script.hold(only(&[1, 2, 4]), 3.0);
+    script.hold_until(star(1, &[2, 3, 4]), 3.0, installed(script, 3));
+    script.hold(star(1, &[2, 3, 4]), 1.0);
     if restarts && script.terms.is_durable {
         script.crash(&ALL);
     }

@@ -18,7 +18,7 @@ fn lead(record: &mut Record, nodes: &[&str], term: u64, (index, of_term): (u64, 
     trace(record, nodes[0], term, Leader { last: 0, last_term: 0, granted_by: Vec::new() });
     for node in nodes {
         let ents = vec![Entry(index, of_term, "cmd".into(), ChainHash(0))];
-        trace(record, node, term, Append { src: nodes[0].into(), ents });
+        trace(record, node, term, Append { src: nodes[0].into(), ents, request_term: None });
     }
 }
 

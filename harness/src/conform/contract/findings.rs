@@ -82,6 +82,7 @@ pub fn unexplained(all: &[(Option<Mode>, Findings)]) -> Option<Row> {
             status: Status::Fail,
             detail: found.violation.clone()?,
             fix: Some(RUN_ADVICE.into()),
+            signatures: Vec::new(),
             run_dir: found.run_dir.clone(),
         })
     })
@@ -109,6 +110,7 @@ pub fn rows(
             status,
             detail: detail.into(),
             fix: None,
+            signatures: Vec::new(),
             run_dir: None,
         };
         if let Some((mode, found, detail)) = with(Status::Fail).next() {

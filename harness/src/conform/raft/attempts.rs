@@ -5,6 +5,7 @@
 //! one, and only repetitions that all make progress excuse a stall.
 
 use cluster::system::options::Values;
+use judge::signature::Signature;
 use results::{CheckVerdict, Overall, RunDir};
 use search::run::Backend;
 use search::situations::cases::Case;
@@ -26,6 +27,8 @@ enum Shown {
     /// The situation occurred, but the run tested too little.
     Vacuous,
     Held,
+    /// A violation that the user knows.
+    Known,
     Undecided,
     /// No progress within the script's patience, which unlucky election timeouts may explain.
     Stalled,
@@ -36,7 +39,7 @@ enum Shown {
 
 impl Shown {
     fn is_conclusive(self) -> bool {
-        matches!(self, Shown::Held | Shown::Avoided)
+        matches!(self, Shown::Held | Shown::Avoided | Shown::Known)
     }
 
     fn lacks_progress(self) -> bool {
@@ -117,8 +120,7 @@ impl Attempts<'_> {
             // In real time, a busy machine may explain any number of stalls.
             if shown.lacks_progress() && self.suite.prepared.backend().is_deterministic() {
                 let detail = format!("reached: {}", result.detail);
-                let failure = row(self.case, Status::Fail, detail, None);
-                self.keep(Shown::Failed, Row { run_dir: result.run_dir, ..failure }, varied);
+                self.keep(Shown::Failed, Row { status: Status::Fail, detail, ..result }, varied);
             } else {
                 self.keep(shown, result, varied);
             }
@@ -137,7 +139,9 @@ impl Attempts<'_> {
         self.best.as_ref().is_some_and(|(shown, _)| *shown == kind)
     }
 
-    fn keep(&mut self, shown: Shown, row: Row, varied: &Values) {
+    fn keep(&mut self, shown: Shown, mut row: Row, varied: &Values) {
+        row.fix.take_if(|_| row.status != Status::Fail);
+
         // A pass with other options must not hide what the system does with its defaults.
         if shown <= Shown::Held && !varied.is_empty() && self.has(Shown::Avoided) {
             return;
@@ -176,7 +180,23 @@ impl Attempts<'_> {
             self.coverage.add(&values);
         }
         let detail = if shown == Shown::Missed { detail } else { detail + &changed };
-        Ok((shown, row(self.case, status, detail, Some(&attempt.dir))))
+        let fix = match self.breaks_rule(&attempt) {
+            true => format!("See the run's report. It breaks this rule: {}", self.case.rule),
+            false => "See the run's report.".to_owned(),
+        };
+        let row = row(self.case, status, detail, Some(&attempt.dir));
+        Ok((shown, Row { fix: Some(fix), signatures: attempt.signatures(), ..row }))
+    }
+
+    /// Whether the case's own expectation has failed, or its situation has led to a finding that its
+    /// rule prevents.
+    fn breaks_rule(&self, attempt: &Attempt) -> bool {
+        let Ok(situation) = (self.case.reached)(&attempt.record) else { return false };
+        let findings = judge::causes::findings(&attempt.verdict);
+        let is_found =
+            |pattern: &&str| findings.iter().any(|it| it.matches(&Signature::from(*pattern)));
+        matches!(situation.outcome, Outcome::Violated | Outcome::Stalled)
+            || self.case.breaches.iter().any(is_found)
     }
 
     fn judge(&self, attempt: &Attempt) -> (Shown, Status, String) {
@@ -196,11 +216,17 @@ impl Attempts<'_> {
         let stall = reached::stall(record, self.suite.terms.patience);
         let situation = stall.map_or_else(|| (self.case.reached)(record), Ok);
         if let Some(violation) = attempt.finding(CheckVerdict::Violation) {
+            // A known failure says nothing about the case's own expectation.
+            let is_expected = !situation.as_ref().is_ok_and(|it| it.outcome == Outcome::Violated);
             let context = match situation {
                 Ok(situation) => format!("reached: {}", situation.evidence),
                 Err(_) => "failed without reaching the situation".to_owned(),
             };
-            return (Shown::Failed, Status::Fail, format!("{context}; {violation}"));
+            let (shown, status) = match attempt.is_known && is_expected {
+                true => (Shown::Known, Status::Known),
+                false => (Shown::Failed, Status::Fail),
+            };
+            return (shown, status, format!("{context}; {violation}"));
         }
 
         let unknown = attempt.finding(CheckVerdict::Unknown).unwrap_or_default();
@@ -240,8 +266,8 @@ pub fn row(case: &Case, status: Status, detail: String, dir: Option<&RunDir>) ->
         title: case.title.to_owned(),
         status,
         detail,
-        fix: (status == Status::Fail)
-            .then(|| format!("See the run's report. The rule under test: {}", case.rule)),
+        fix: None,
+        signatures: Vec::new(),
         run_dir: dir.map(|dir| dir.path().to_owned()),
     }
 }

@@ -65,6 +65,7 @@ pub fn check(request: &Request, ids: &[String]) -> anyhow::Result<Results> {
                 status: Status::NotReached,
                 detail: error.to_string(),
                 fix: None,
+                signatures: Vec::new(),
                 run_dir: None,
             }),
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{anyhow, bail};
 use cluster::system::options::{Draws, Values};
+use judge::signature::Signature;
 use protocol::NodeId;
 use results::scenario::Mode;
 use results::{CheckVerdict, Overall, PartialSettings, RunDir, RunVerdict, Settings};
@@ -31,6 +32,8 @@ pub struct Attempt {
     pub dir: RunDir,
     pub verdict: RunVerdict,
     pub record: Record,
+    /// Whether it has a violation, and only known ones.
+    pub is_known: bool,
 }
 
 /// The nodes of a run never became ready.
@@ -174,7 +177,9 @@ impl<'a> Suite<'a> {
 
         let promises = &prepared.declarations().0.promises;
         let record = Record::read(&dir, &nodes, self.group.as_ref(), promises)?;
-        Ok(Attempt { record, dir, verdict })
+        let is_known =
+            verdict.verdict == Overall::Violation && (self.request.is_known)(&verdict, &dir);
+        Ok(Attempt { record, dir, verdict, is_known })
     }
 
     /// Like [`Suite::try_run`], but nodes that never serve are a [`UsageError`].
@@ -206,9 +211,15 @@ impl Attempt {
         ))
     }
 
+    /// The causes of its violations.
+    pub fn signatures(&self) -> Vec<Signature> {
+        judge::causes::causes(&self.verdict).into_iter().map(|it| it.signature).collect()
+    }
+
     /// The row of a run that belongs to no case, if it has a violation or is doubtful.
     pub fn failure(&self, id: &str, title: &str) -> Option<Row> {
         let (status, detail) = match self.finding(CheckVerdict::Violation) {
+            Some(violation) if self.is_known => (Status::Known, violation),
             Some(violation) => (Status::Fail, violation),
             None if self.is_doubtful() => {
                 (Status::NotReached, self.finding(CheckVerdict::Unknown)?)
@@ -222,6 +233,7 @@ impl Attempt {
             status,
             detail,
             fix: None,
+            signatures: self.signatures(),
             run_dir: Some(self.dir.path().to_owned()),
         })
     }
