@@ -140,7 +140,12 @@ fn generate(nodes: &[NodeId], count: usize) -> Vec<TraceEvent> {
         let ents: Vec<Entry> =
             (last + 1..=last + BATCH).map(|idx| Entry(idx, 1, "cmd".into(), hash(idx))).collect();
         for (at, _) in nodes.iter().enumerate() {
-            trace.add(nodes, at, 1, Append { src: leader.clone(), ents: ents.clone() });
+            trace.add(
+                nodes,
+                at,
+                1,
+                Append { src: leader.clone(), ents: ents.clone(), request_term: None },
+            );
             trace.add(nodes, at, 1, Synced { idx: last + BATCH });
         }
         last += BATCH;

@@ -402,6 +402,9 @@ pub struct RunManifest {
     /// The nodes' actual maximum election timeout, which may differ from the scenario's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub real_election_timeout_ms_max: Option<u64>,
+    /// Their actual minimum.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub real_election_timeout_ms_min: Option<u64>,
     /// Whether a term may have several leaders, ordered by node id.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub several_leaders_a_term: bool,

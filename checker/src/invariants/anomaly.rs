@@ -35,6 +35,7 @@ pub(crate) const NO_QUORUM: Anomaly = Anomaly::named("no-quorum");
 pub(crate) const VOTE_NOT_GRANTED: Anomaly = Anomaly::named("vote-not-granted");
 pub(crate) const OWN_VOTE_VOLATILE: Anomaly = Anomaly::refined("other", "own vote not persisted");
 pub(crate) const OWN_VOTE_CLEARED: Anomaly = Anomaly::refined("other", "own vote cleared");
+pub(crate) const VOTE_WITHOUT_CANDIDATE: Anomaly = Anomaly::named("vote-without-candidate");
 
 // Leader Append-Only.
 pub(crate) const TRUNCATION: Anomaly = Anomaly::named("truncation");
@@ -43,6 +44,7 @@ pub(crate) const OVERWRITE: Anomaly = Anomaly::named("overwrite");
 // Log Matching and State Machine Safety.
 pub(crate) const DIFFERENT_ENTRIES: Anomaly = Anomaly::named("different-entries");
 pub(crate) const DIFFERENT_PREFIX: Anomaly = Anomaly::named("different-prefix");
+pub(crate) const TERM_FALLS: Anomaly = Anomaly::refined("different-prefix", "term falls");
 pub(crate) const OUT_OF_ORDER: Anomaly = Anomaly::named("out-of-order");
 pub(crate) const SKIPPED_ENTRY: Anomaly = Anomaly::named("skipped-entry");
 
@@ -54,6 +56,7 @@ pub(crate) const VOTE_FOR_STALE_LOG: Anomaly = Anomaly::named("vote-for-stale-lo
 pub(crate) const TOO_FEW_COUNTED: Anomaly = Anomaly::refined("no-quorum", "too few counted");
 pub(crate) const TOO_FEW_HOLDERS: Anomaly = Anomaly::refined("no-quorum", "too few holders");
 pub(crate) const OLDER_TERM: Anomaly = Anomaly::named("older-term");
+pub(crate) const LATER_TERM: Anomaly = Anomaly::named("later-term");
 
 // Monotonicity.
 pub(crate) const TERM_LOWERED: Anomaly = Anomaly::refined("term", "while running");
@@ -73,6 +76,8 @@ pub(crate) const COUNTED_EARLY: Anomaly = Anomaly::refined("follower-entry", "co
 pub(crate) const NEVER_PERSISTED: Anomaly = Anomaly::refined("follower-entry", "never persisted");
 pub(crate) const ENTRY_LOST: Anomaly = Anomaly::refined("lost-entry", "after a restart");
 pub(crate) const ENTRY_TRUNCATED: Anomaly = Anomaly::refined("lost-entry", "while running");
+pub(crate) const NO_CONFLICT: Anomaly = Anomaly::refined("lost-entry", "without a conflict");
+pub(crate) const EARLY_VOTE_REQUEST: Anomaly = Anomaly::named("vote-request");
 pub(crate) const EARLY_ACK: Anomaly = Anomaly::refined("other", "acknowledged early");
 
 // Membership Safety.
@@ -80,6 +85,7 @@ pub(crate) const DISJOINT_QUORUMS: Anomaly = Anomaly::named("disjoint-quorums");
 pub(crate) const OVERLAPPING_CHANGES: Anomaly = Anomaly::named("overlapping-changes");
 pub(crate) const CHANGE_BEFORE_COMMIT: Anomaly = Anomaly::named("change-before-commit");
 pub(crate) const STALE_CONFIGURATION: Anomaly = Anomaly::named("stale-configuration");
+pub(crate) const OUTDATED_CAMPAIGN: Anomaly = Anomaly::named("outdated-campaign");
 
 // Snapshot Matching and Read Safety.
 pub(crate) const UNLIKE_OWN_LOG: Anomaly = Anomaly::refined("last-entry", "own log");

@@ -47,6 +47,8 @@ pub(super) struct Cluster {
     led: BTreeMap<u64, NodeIndex>,
     /// With state lines, the terms of which some log has an entry.
     written: BTreeSet<u64>,
+    /// By term, an `append` of its entry in an earlier term. It is a tracing fault if nobody led the term.
+    ahead: BTreeMap<u64, (Place, String)>,
     term_starts: TermStarts,
     /// The first few events that lack a chain hash, with the entry's index and term.
     without_hash: Vec<(Place, u64, u64)>,
@@ -224,9 +226,16 @@ impl Cluster {
     }
 
     /// Completes the analyses that need all traces.
-    pub fn finish(&mut self) {
+    pub fn finish(&mut self, gaps: &mut Gaps) {
         let led = &self.led;
         self.configs.forget_bootstrap(|term| led.contains_key(&term));
+        for (_, (place, what)) in self.ahead.iter().filter(|(term, _)| !led.contains_key(term)) {
+            let fault = format!("{}: {what}", describe_place(*place, &self.names));
+            self.contradictions.add_fault(&fault);
+            gaps.distrust(*place, &self.names, fault);
+            self.replay_failed |= 1 << place.node();
+        }
+
         for (place, idx, term) in std::mem::take(&mut self.without_hash) {
             let at = describe_place(place, &self.names);
             let mut others = self.table.at(idx).filter(|(_, entry)| entry.term == term);

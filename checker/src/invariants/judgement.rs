@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::finding::Outcome;
+use super::finding::{Outcome, Witness};
 use super::gaps::Gaps;
 use super::supply::Supply;
 use super::violation::{Violation, Violations};
@@ -52,6 +52,23 @@ impl Judgement {
     pub(super) fn of<'a>(lists: impl IntoIterator<Item = &'a Violations>, mut gaps: Gaps) -> Self {
         let violations = lists.into_iter().flat_map(|list| list.firsts(&mut gaps)).collect();
         Judgement::new(violations, gaps)
+    }
+
+    /// Puts wrong steps before the violations. Each replaces one that only describes its event again.
+    pub(super) fn add_causes(&mut self, mut steps: Vec<Violation>) {
+        let Some(first) = steps.first() else { return };
+        self.outcome = first.outcome();
+
+        let place = |it: &Witness| (it.node.clone(), it.incarnation, it.seq);
+        let is_repeated = |other: &Violation| {
+            steps.iter().any(|step| {
+                step.anomaly.name == other.anomaly.name
+                    && step.events.last().map(place) == other.events.first().map(place)
+            })
+        };
+        self.violations.retain(|it| !is_repeated(it));
+        steps.append(&mut self.violations);
+        self.violations = steps;
     }
 
     /// The result for a group that did nothing which the invariant is about.

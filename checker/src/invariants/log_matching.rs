@@ -244,7 +244,7 @@ mod tests {
         // n3 holds index 1 of term 2, and claims the hash of n1's index 2 of term 1.
         let ch = nodes.nodes[0].log[1].1;
         nodes.append_raw(3, 2, 2, 1, ch);
-        assert!(why(&nodes).contains("agree on index 2 of term 1, but not on the previous index"));
+        assert!(why(&nodes).contains("an entry of term 1 at index 2, after one of term 2"));
     }
 
     #[test]

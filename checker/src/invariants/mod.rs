@@ -16,7 +16,8 @@
 //! gaps: missing, repeated or contradictory events.
 //!
 //! **Rules.** An invariant has one or more rules, each named by an [`Anomaly`]. Checking goes on
-//! after a violation, and a [`Judgement`] lists the first violation of each rule.
+//! after a violation, and a [`Judgement`] lists the first violation of each rule. `steps.rs` has the
+//! rules for single steps.
 //!
 //! **Tracing faults** are events that no system, correct or not, can produce, and so indicate a bug
 //! in the instrumentation. They count as gaps. An event that contradicts others is *distrusted*: a
@@ -73,6 +74,7 @@ mod node_state;
 mod place;
 mod rule;
 mod samples;
+mod steps;
 mod story;
 mod stream;
 mod supply;
@@ -114,6 +116,7 @@ use monotonicity::Monotonicity;
 use place::Place;
 use rule::{AllTraces, ObservedFact, Rule, Traced};
 use state_machine_safety::StateMachineSafety;
+use steps::Steps;
 use stream::Streams;
 use unreadable::Unreadable;
 
@@ -272,6 +275,7 @@ pub struct Invariants {
     facts: u64,
     coverage: Coverage,
     rules: Rules,
+    steps: Steps,
     // These checks do not implement `Rule`, because they mutate the cluster, or depend on each
     // other's results.
     election_restriction: ElectionRestriction,
@@ -299,6 +303,7 @@ impl Invariants {
             facts: 0,
             coverage: Coverage::default(),
             rules: Rules::default(),
+            steps: Steps::default(),
             election_restriction: ElectionRestriction::default(),
             leader_completeness: LeaderCompleteness::default(),
             state_machine_safety: StateMachineSafety::default(),
@@ -428,6 +433,7 @@ impl Invariants {
         // These checks read the cluster's state from before the event.
         let cluster = &self.cluster;
         self.rules.before(Traced { node, event, cluster });
+        self.steps.push(Traced { node, event, cluster });
         self.election_restriction.push(node, event, cluster);
         self.monotonicity.push(node, event, cluster, &mut self.gaps);
         self.durable_before_sent.push(node, event, cluster);
@@ -545,7 +551,7 @@ impl Invariants {
         };
         self.cluster.facts.finish(self.cluster.supply.is_early("commit"));
         self.streams.finish(&self.cluster.names, &mut self.gaps);
-        self.cluster.finish();
+        self.cluster.finish(&mut self.gaps);
 
         let monotonicity = self.monotonicity.finish(&self.cluster, &mut self.gaps, &mut coverage);
         let mut gaps = self.gaps.clone();
@@ -566,6 +572,7 @@ impl Invariants {
         let (cluster, streams) = (&self.cluster, &self.streams);
         let (gaps, log_gaps) = (&self.gaps, &log_gaps);
         let all = AllTraces { cluster, streams, gaps };
+        self.steps.finish(all);
 
         let judge = |invariant: Invariant| {
             let of_rule = self.rules.finish(invariant, all, log_gaps, &mut coverage);
@@ -590,6 +597,8 @@ impl Invariants {
                 ),
                 _ => unreachable!("every other invariant is a rule"),
             });
+
+            judgement.add_causes(self.steps.violations(invariant, all));
 
             let outcome = self.unreadable.downgrade(invariant, judgement.outcome);
             judgement.outcome = match is_partial {

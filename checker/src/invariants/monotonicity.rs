@@ -11,7 +11,8 @@
 //! background thread (`synced`, `apply`, `cfg`, `snap`, `read`) may carry the term in which its
 //! work began. A single event whose term contradicts its neighbours is a tracing fault, and so is
 //! an index beyond the node's log. But a node that persists its old term a second time has really
-//! left it, and the term of a state line needs no second event.
+//! left it, and so has one that persists a lower term after a term that other events show to exist.
+//! The term of a state line needs no second event.
 //!
 //! Cost: O(1) per event, and constant memory per node.
 
@@ -38,6 +39,9 @@ use super::violation::{Violation, Violations};
 /// The trace events that this invariant reads, like `Rule::EVENTS`.
 pub(super) const EVENTS: &[&str] = &["start", "hard", "trunc", "commit", "apply"];
 
+/// Maximum number of falls of a durable term that are judged at the end.
+const DOUBTFUL_FALLS_MAX: usize = 1024;
+
 #[derive(Debug, Default)]
 pub(super) struct Monotonicity {
     /// With state lines, the restarts with another vote, by term and new vote. The node may have
@@ -46,6 +50,8 @@ pub(super) struct Monotonicity {
     /// Some node cleared its vote without a restart.
     clears_votes: bool,
     nodes: Vec<Watermarks>,
+    /// The `hard` events that followed the only event of a higher term, each with that event.
+    doubtful_falls: Vec<(TermMark, (Place, u64))>,
     restarts: restarts::Restarts,
     promises: promises::Promises,
     violations: Violations,
@@ -376,7 +382,11 @@ impl Monotonicity {
                 marks.term = before.or(Some(TermMark { term, place, is_confirmed: false }));
                 marks.hard = marks.hard.take().filter(|hard| hard.term != suspect.term);
                 marks.lower_since = None;
-                self.distrust((suspect.place, suspect.term), (place, term), cluster, gaps);
+                if lowers_hard_term && self.doubtful_falls.len() < DOUBTFUL_FALLS_MAX {
+                    self.doubtful_falls.push((suspect, (place, term)));
+                } else {
+                    self.distrust((suspect.place, suspect.term), (place, term), cluster, gaps);
+                }
             } else if !is_delayed {
                 let why = format!("{name} lowers its term from {} to {term}", highest.term);
                 let focus = Focus::term(term);
@@ -384,6 +394,25 @@ impl Monotonicity {
                 marks.decrease =
                     Some(TermDecrease { from: highest.term, to: term, place, violation });
             }
+        }
+    }
+
+    /// A durable term has really fallen if another node has reached it, or if it fell twice.
+    fn judge_falls(&mut self, cluster: &Cluster, gaps: &mut Gaps) {
+        let falls = std::mem::take(&mut self.doubtful_falls);
+        for &(from, (place, term)) in &falls {
+            let mut others = cluster.nodes.iter().enumerate().filter(|it| it.0 != place.node());
+            let is_real = others.any(|(_, other)| other.highest_term >= from.term)
+                || falls.iter().any(|(it, _)| it.term == from.term && it.place != from.place);
+            if !is_real {
+                self.distrust((from.place, from.term), (place, term), cluster, gaps);
+                continue;
+            }
+
+            let name = cluster.names.name(place.node());
+            let why = format!("{name} lowers its durable term from {} to {term}", from.term);
+            let make = || violation(why, from.place, (place, term), Focus::term(term), cluster);
+            self.violations.offer(anomaly::TERM_LOWERED, from.term, place, make);
         }
     }
 
@@ -499,6 +528,7 @@ impl Monotonicity {
     ) -> Judgement {
         self.restarts.judge(cluster, coverage, &mut self.violations);
         self.promises.judge(cluster, coverage, &mut self.violations);
+        self.judge_falls(cluster, gaps);
         for node in 0..self.nodes.len() {
             self.end_incarnation(node, cluster, gaps);
         }

@@ -230,7 +230,7 @@ fn trimmed(event: &TraceEvent, focus: Focus) -> TraceEvent {
         TraceKind::Append(append) => {
             let is_relevant = |entry: &&Entry| focus.idx.is_none_or(|idx| idx == entry.0);
             let ents = append.ents.iter().filter(is_relevant).take(4).cloned().collect();
-            TraceKind::Append(Append { src: append.src.clone(), ents })
+            TraceKind::Append(Append { src: append.src.clone(), ents, ..*append })
         }
         other => other.clone(),
     };

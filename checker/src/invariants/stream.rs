@@ -42,6 +42,8 @@ struct NodeStream {
     next_seq: u64,
     /// A gap was just reported, so a jump in `seq` is not reported again.
     follows_gap: bool,
+    /// The `assert` events at the beginning of this incarnation, which may precede its `start`.
+    early_asserts: u64,
     has_items: bool,
     has_gap: bool,
     is_partial: bool,
@@ -164,7 +166,7 @@ impl NodeStream {
             ));
         }
         self.incarnation = Some(incarnation);
-        self.next_seq = 0;
+        (self.next_seq, self.early_asserts) = (0, 0);
     }
 
     /// Reports any gap before the event. Returns false if the event must be discarded.
@@ -191,14 +193,17 @@ impl NodeStream {
             return false;
         }
         let is_start = matches!(event.kind, TraceKind::Start(_));
-        if *seq > self.next_seq && !self.follows_gap {
+        let is_first = *seq == self.early_asserts;
+        if is_first && event.kind.name() == "assert" {
+            self.early_asserts += 1;
+        } else if *seq > self.next_seq && !self.follows_gap {
             gap(format!("events {} to {} are missing", self.next_seq, seq - 1));
-        } else if *seq == 0 && !is_start && !self.is_partial {
+        } else if is_first && !is_start && !self.is_partial {
             gap("its first event is not `start`".to_string());
         }
         self.follows_gap = false;
         self.next_seq = seq.saturating_add(1);
-        if is_start && *seq > 0 && !may_reopen {
+        if is_start && !is_first && !may_reopen {
             gap(format!("event {seq} is a `start` in the middle"));
             return false;
         }

@@ -227,6 +227,9 @@ trace_kinds! {
         /// Entries in index order.
         #[serde(deserialize_with = "or_null")]
         ents: Vec<Entry>,
+        /// On a follower: the term of the request that carried them, if it is traced.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        request_term: Option<u64>,
     }
     /// Entries were removed from the end of the log.
     Trunc = "trunc" {
@@ -422,6 +425,7 @@ mod tests {
         let kinds: Vec<TraceKind> = vec![
             HardState { vote: Some("n2".into()) }.into(),
             Append {
+                request_term: None,
                 src: "n2".into(),
                 ents: vec![Entry(1, 2, "noop".into(), ChainHash(u64::MAX))],
             }

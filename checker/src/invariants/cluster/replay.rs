@@ -16,6 +16,9 @@ use crate::invariants::place::{NodeIndex, Place};
 /// Maximum number of terms that are recorded as having had a leader.
 const LED_MAX: usize = 1 << 20;
 
+/// Maximum number of terms whose entries a node appended before it had entered the term.
+const AHEAD_MAX: usize = 1 << 16;
+
 /// Maximum number of reported events without a chain hash.
 const WITHOUT_HASH_MAX: usize = 8;
 
@@ -242,10 +245,15 @@ impl Cluster {
         let (state, term) = (&mut self.nodes[place.node()], event.head.term);
         state.bootstrapped_to = state.bootstrapped_by(append, event);
         if let Some(entry) = append.ents.iter().find(|entry| entry.1 > term) {
-            return Err(ReplayError::Contradiction(format!(
+            let what = format!(
                 "the entry at index {} is of term {}, but the node is in term {term}",
                 entry.0, entry.1
-            )));
+            );
+            // A follower may store entries before their term, or get them in an older request.
+            if append.src == event.head.node || self.ahead.len() >= AHEAD_MAX {
+                return Err(ReplayError::Contradiction(what));
+            }
+            self.ahead.entry(entry.1).or_insert((place, what));
         }
         let mut context =
             LogContext::new(&mut self.table, &mut self.configs, &mut update.mismatches);

@@ -200,7 +200,7 @@ proptest! {
                 0 => Start { vote: None, first: a, last: b, last_term: c, commit: d, applied: d,
                     snap_idx: c, snap_term: b, tail: if d % 2 == 0 { ents } else { Vec::new() },
                     cfg: vec![name(1)] }.into(),
-                1 => Append { src: name(1), ents }.into(),
+                1 => Append { src: name(1), ents, request_term: None }.into(),
                 2 => Trunc { from_idx: a, reason: String::new() }.into(),
                 3 => Synced { idx: a }.into(),
                 4 => Leader { last: a, last_term: b, granted_by: Vec::new() }.into(),

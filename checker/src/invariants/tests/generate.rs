@@ -159,7 +159,7 @@ impl Node {
         let has_change = entries.iter().any(|entry| matches!(entry.payload, Payload::Change(..)));
         self.log.extend(entries);
         let ents = (from..=self.last()).map(|idx| self.entry(idx)).collect();
-        self.trace(node, Append { src: name(src + 1), ents });
+        self.trace(node, Append { src: name(src + 1), ents, request_term: None });
         if has_change {
             self.trace_cfg(node);
         }

@@ -15,7 +15,7 @@
 //! | `apply`, `take`, `install` | an entry, `req=ID`, a snapshot's voters |
 //! | `cfg`, `read`, `trunc`, `synced`, `ack` | an index, and the voters or `acks` |
 //! | `crash`, `silent`, `gap`, `end` | none; `crash` begins an incarnation without `start` |
-//! | `garbled KIND` | an unreadable event |
+//! | `garbled KIND`, `assert` | an unreadable event; an assertion that holds |
 //!
 //! The line `evict INDEX` evicts the lower entries, and `with OPTION…` configures the checker. With
 //! the option `states`, each line has the events that are derived from one state line.
@@ -258,6 +258,7 @@ impl Arguments<'_> {
             }),
             "cfg" => json!({"idx": idx, "voters": names}),
             "read" => json!({"idx": idx, "mode": "index", "acks": names}),
+            "assert" => json!({"kind": "always", "name": "a", "holds": true}),
             "garbled" => json!({"ev": name}),
             _ => panic!("unknown event {kind}"),
         }

@@ -264,7 +264,7 @@ impl Nodes {
     ) -> &mut Nodes {
         self.nodes[node - 1].log.push((entry_term, ch));
         let ents = vec![Entry(idx, entry_term, "cmd".into(), ch)];
-        self.event(node, term, Append { src: name(node), ents })
+        self.event(node, term, Append { src: name(node), ents, request_term: None })
     }
 
     /// Appends a configuration change, and traces its `cfg` event.
@@ -317,7 +317,7 @@ impl Nodes {
             state.log.push((entry_term, ch));
             ents.push(Entry(idx, entry_term, "cmd".into(), ch));
         }
-        self.event(node, term, Append { src: name(node), ents })
+        self.event(node, term, Append { src: name(node), ents, request_term: None })
     }
 
     pub fn trunc(&mut self, node: usize, term: u64, from_idx: u64) -> &mut Nodes {

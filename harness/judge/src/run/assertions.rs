@@ -116,13 +116,16 @@ fn findings(scanned: &Scanned, gap: Option<&str>) -> Findings {
 }
 
 /// `None` for a node's own assertion.
-fn headline(Failure { node, observer, .. }: &Failure) -> Option<String> {
+fn headline(Failure { node, observer, assertion, .. }: &Failure) -> Option<String> {
+    let name = &assertion.message;
     if node.as_str() == CLIENT_PROGRAM {
-        return Some("Assertion failure: an assertion of the client program failed.".to_owned());
+        return Some(format!(
+            "Assertion failure: the assertion \"{name}\" of the client program failed."
+        ));
     }
     observer.map(|observer| {
         format!(
-            "Assertion failure: an assertion of the {observer} about {node} failed. It is not one \
+            "Assertion failure: the assertion \"{name}\" of the {observer} about {node} failed. It is not one \
              of the node's own."
         )
     })

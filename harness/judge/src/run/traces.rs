@@ -268,13 +268,13 @@ fn evidence(found: &GroupFinding, story: &[Witness]) -> Evidence {
 /// timeout ≪ MTBF. They are not judged.
 fn timing_stats(timing: &Timing, manifest: &Manifest) -> Json {
     let millis = |duration: Duration| (duration.as_secs_f64() * 1e6).round() / 1e3;
-    let configured = &manifest.scenario.timing;
+    let requested = manifest.scenario.timing.election_timeout_ms_min;
     json!({
         "broadcasts": timing.broadcasts,
         "broadcast_ms_p50": millis(timing.broadcast_p50),
         "broadcast_ms_p99": millis(timing.broadcast_p99),
-        "election_timeout_ms_min": configured.election_timeout_ms_min,
-        "election_timeout_ms_max": configured.election_timeout_ms_max,
+        "election_timeout_ms_min": manifest.real_election_timeout_ms_min.unwrap_or(requested),
+        "election_timeout_ms_max": manifest.election_timeout_ms_max(),
         "leaderships": timing.leaderships,
         "leadership_ms_mean": millis(timing.leadership_mean),
     })

@@ -211,6 +211,7 @@ impl Prepared {
                 describe,
             ),
             real_election_timeout_ms_max: Some(self.timing().election_timeout_ms_max),
+            real_election_timeout_ms_min: Some(self.timing().election_timeout_ms_min),
             several_leaders_a_term: self.built.system.terms == system::Terms::SeveralLeaders,
             ..RunManifest::new(run_dir.id(), scenario, model, self.built.system.model.clone())
         });

@@ -261,7 +261,11 @@ impl Deriver {
     fn append(&mut self, ents: Vec<Entry>) {
         if !ents.is_empty() {
             self.log.extend(ents.iter().cloned());
-            self.emit(Append { src: self.source(self.leading.is_some()), ents });
+            self.emit(Append {
+                src: self.source(self.leading.is_some()),
+                ents,
+                request_term: None,
+            });
         }
     }
 

@@ -81,7 +81,12 @@ impl TraceParser {
             "step" => {
                 Step { role: fields.role?.into_owned(), reason: fields.reason.into_owned() }.into()
             }
-            "append" => Append { src: self.name(&fields.src?), ents: fields.ents? }.into(),
+            "append" => Append {
+                src: self.name(&fields.src?),
+                ents: fields.ents?,
+                request_term: fields.request_term,
+            }
+            .into(),
             "trunc" => {
                 Trunc { from_idx: fields.from_idx?, reason: fields.reason.into_owned() }.into()
             }
@@ -191,6 +196,7 @@ struct Fields<'a> {
     #[serde(borrow)]
     src: Option<Text<'a>>,
     ents: Option<Vec<Entry>>,
+    request_term: Option<u64>,
     from_idx: Option<u64>,
     idx: Option<u64>,
     #[serde(borrow, default, rename = "match")]

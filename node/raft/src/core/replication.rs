@@ -264,7 +264,7 @@ impl Raft {
             }
             self.persist_log(Record::Append { index, entry });
         }
-        self.trace(Append { src, ents: self.log.traced(first) });
+        self.trace(Append { src, ents: self.log.traced(first), request_term: None });
         if has_configuration {
             // A configuration takes effect when it is appended, not when it commits.
             self.trace_configuration();
