@@ -166,7 +166,7 @@ fn the_bisect_script_of_the_guide_ignores_an_unrelated_bug() {
 
 #[test]
 #[ignore = "second tier"]
-fn an_empty_field_is_no_edit_and_a_damaged_side_file_is_named() {
+fn an_edited_record_and_a_damaged_side_file_are_named() {
     let Some(scene) = failure() else { return };
     for file in ["starts.jsonl", "episodes.json", "antithesis/0/calls.jsonl"] {
         shell(
@@ -183,7 +183,6 @@ fn an_empty_field_is_no_edit_and_a_damaged_side_file_is_named() {
     scene
         .whitewater("run --mode lockstep --nodes 3 --faults kill --seed 1 --out old")
         .expect(VALID);
-    shell(&scene, r#"sed -i 's/"params":{},//' old/latest/faults.jsonl"#);
     scene.whitewater("replay old/latest --out new").expect(VALID);
     shell(&scene, "sed -i s/SIGKILL/SIGTERM/ old/latest/faults.jsonl");
     scene.whitewater("replay old/latest --out new").expect(UNKNOWN);

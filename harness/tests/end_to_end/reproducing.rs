@@ -114,11 +114,11 @@ fn a_miss_on_the_reference_raft_warns_and_says_what_it_tested() {
 
 #[test]
 #[ignore = "second tier"]
-fn the_old_form_does_the_same_search() {
+fn replay_of_a_history_does_the_same_search() {
     let scene = Scene::new("reproduce-old-form");
     scene.file("history.txt", stale_read());
-    let [new, old] = ["reproduce", "replay"].map(|command| {
-        let flags = "--nodes 4 --model cas-register --seed 3 --budget 10m --runs 1 --format json";
+    let [new, old] = ["reproduce --runs 1", "replay --repeat 1"].map(|command| {
+        let flags = "--nodes 4 --model cas-register --seed 3 --budget 10m --format json";
         let done = scene.whitewater(&format!("{command} history.txt {flags}"));
         let mut result = done.expect(UNKNOWN).json();
         result["seconds"].take();

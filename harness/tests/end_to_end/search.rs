@@ -176,7 +176,8 @@ fn score_compares_searches_resumes_and_merges_shards() {
 #[ignore = "second tier"]
 fn bugs_of_one_scenario_share_their_trials() {
     let scene = Scene::new("score-shared");
-    let entry = |name| format!("[[bug]]\nname = \"{name}\"\nchecks = [\"durable-before-sent\"]\n");
+    let entry =
+        |name| format!("[[bug]]\nname = \"{name}\"\nshown_by = [\"durable-before-sent\"]\n");
     let text = format!("[scenario]\nbug = [\"vote-after-term\"]\n{}{}", entry("a"), entry("b"));
     let list = scene.file("bugs.toml", text);
     let score =

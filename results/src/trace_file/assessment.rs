@@ -294,8 +294,8 @@ fn require(assessment: &mut Assessment, invariant: Invariant, why: &str) {
 }
 
 pub(super) fn supply(observed: Option<&Observed>, manifest: &RunManifest) -> Supply {
-    let mut supply = Supply::default();
-    supply.events = manifest.trace_events.clone().map(BTreeSet::from_iter);
+    let events = manifest.trace_events.clone().map(BTreeSet::from_iter);
+    let mut supply = Supply { events, ..Supply::default() };
     let Some(observed) = observed else { return supply };
     let events = supply.events.insert(BTreeSet::new());
     for (event, durability) in &observed.supplies {
