@@ -508,6 +508,9 @@ pub struct Terms {
     pub tolerates: usize,
     /// Whether the system promises progress under partial partitions.
     pub partial_partitions: bool,
+    /// Whether it promises progress while a disk blocks.
+    #[serde(default)]
+    pub disk_stalls: bool,
     /// The outage limit: the longest time for which the majority may complete no operation.
     #[serde(rename = "stall_limit")]
     pub outage_limit: Span,

@@ -192,7 +192,7 @@ fn system_file(backend: Backend) -> String {
         "name = 'probe'\ncommand = [{python:?}, '-S', {probe:?}, '{{mode}}', '{{config}}', '{{version}}']\n\
          version = '1'\n\
          modes = ['{offered}']\npeer_framing = 'lines'\n\
-         features = ['status', 'trace', 'halt', 'transfer', 'membership']\n\
+         features = ['status', 'trace', 'halt', 'transfer', 'membership', 'late-sync', 'disk-errors']\n\
          [defaults]\nmode = '{mode}'\nnodes = 3\nclients = 2\nrate = 100.0\nfaults = []\n\
          workload = 'register'\ntime_limit = '1200ms'\nop_timeout = '400ms'\n\
          recovery_limit = '2s'\nheuristics = ['no-lulls']\n\

@@ -23,10 +23,17 @@ fn the_reference_node_passes_every_scenario_that_it_can_reach() {
     let scene = Scene::new("raft-suite");
     let report = scene.whitewater(SUITE).expect(VALID).json();
     let rows = report["rows"].as_array().unwrap();
-    assert_eq!(rows.len(), 41);
+    assert_eq!(rows.len(), 43);
     // Its leader pipelines entries, so it never sends a snapshot of a follower's prefix.
-    // Its system file promises nothing under partial partitions.
-    let unoffered = ["snapshot-prefix", "leader-sends-only", "follower-sends-only", "one-link"];
+    // Its system file promises nothing under partial partitions and disk faults.
+    let unoffered = [
+        "snapshot-prefix",
+        "leader-sends-only",
+        "follower-sends-only",
+        "one-link",
+        "disk-error",
+        "blocked-disk",
+    ];
     let expected = |id: &serde_json::Value| {
         if unoffered.iter().any(|it| id == it) { "not-offered" } else { "pass" }
     };
@@ -90,21 +97,21 @@ fn a_failure_is_named_by_its_signature_and_can_be_known() {
     let suite = |flags: &str| {
         scene.whitewater(&format!("conform raft --raft --bug quorum-one-short --out out {flags}"))
     };
-    for (case, cites_rule) in [("split-vote", true), ("deposed-read", false)] {
+    for (case, cites_rule) in [("split-vote", true), ("idle-leader", false)] {
         let words = suite(&format!("--case {case}")).words();
         assert_eq!(words.contains("breaks this rule"), cites_rule, "{words}");
     }
 
     let words = suite("--case split-vote").expect(VIOLATION).words();
-    assert!(words.contains("Failures by signature: `election-safety"), "{words}");
+    assert!(words.contains("`election-safety: no-quorum`: baseline, split-vote"), "{words}");
 
     let entry = |check: &str| {
         format!("[[failure]]\nsignature = '{check}'\nreason = 'open'\nuntil = 2999-01-01\n")
     };
     scene.file("other.toml", entry("read-safety"));
     suite("--case split-vote --known other.toml").expect(VIOLATION);
-    let checks = ["election-safety", "commit-safety", "leader-completeness", "log-matching"];
-    scene.file("known.toml", checks.map(entry).concat());
+    let checks = "election-safety commit-safety leader-completeness log-matching read-safety monotonicity state-machine-safety";
+    scene.file("known.toml", checks.split(' ').map(entry).collect::<String>());
     assert!(suite("--case split-vote --known known.toml").expect(VALID).words().contains("known"));
 }
 
@@ -155,6 +162,47 @@ fn progress_is_demanded_only_if_promised() {
         let output = scene.whitewater(&suite).expect(VIOLATION).words();
         assert!(output.contains(failure), "{output}");
     }
+
+    // Only the case's own expectation has failed, and its signature accepts that.
+    let entry = "signature = 'raft-suite: stable-leader'\nreason = 'open'\nuntil = 2999-01-01";
+    scene.file("known.toml", format!("[[failure]]\n{entry}"));
+    let flags = "--env FLAW=requests-ignored --option snapshot_entries=10 --known known.toml";
+    scene.whitewater(&format!("conform s.toml --raft --case stable-leader {flags}")).expect(VALID);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_node_that_is_stuck_after_a_disk_error_breaks_only_a_promise() {
+    let scene = Scene::new("raft-suite-disk-error");
+    let suite = |keys: &str, flaw: &str| {
+        let system = paper_raft(&scene, keys)?;
+        let text = std::fs::read_to_string(scene.path(&system)).unwrap();
+        // A node that is stuck counts as such only after a long wait.
+        let text = text.replace("recovery_limit = \"10s\"", "recovery_limit = \"60s\"");
+        scene.file(&system, text.replace("\"status\"", "\"status\", \"disk-errors\""));
+        let flags = format!("--case disk-error --option snapshot_entries=100 --env FLAW={flaw}");
+        Some(scene.whitewater(&format!("conform {system} --raft {flags}")))
+    };
+    let (promise, flaw) = ("promises.disk_errors = true", "stuck-after-disk-error");
+
+    let Some(stops) = suite(promise, "none") else { return };
+    assert!(stops.expect(VALID).words().contains("stopped on a disk error"));
+    let restarted = suite("", flaw).unwrap().expect(UNKNOWN).words();
+    assert!(restarted.contains("`promises.disk_errors` would"), "{restarted}");
+    let stuck = suite(promise, flaw).unwrap().expect(VIOLATION).words();
+    assert!(stuck.contains("violation (liveness)"), "{stuck}");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn the_reference_node_serves_while_a_disk_blocks() {
+    let scene = Scene::new("raft-suite-blocked-disk");
+    let raft = include_str!("../../systems/raft.toml");
+    let system = scene.file("s.toml", raft.replace("[promises]", "[promises]\ndisk_stalls = true"));
+
+    let suite = format!("conform {system} --raft --case blocked-disk --out out");
+    let output = scene.whitewater(&suite).expect(VALID).words();
+    assert!(output.contains("while the disk of the leader"), "{output}");
 }
 
 #[test]

@@ -31,6 +31,19 @@ pub const ANSWER_BYTES_MAX: usize = 256 << 20;
 pub const FEATURE_FORGETFUL_DISK: &str = "forgetful-disk";
 /// Feature: the node supports the disk model `late-sync`.
 pub const FEATURE_LATE_SYNC: &str = "late-sync";
+/// Feature: the node honours `write_error` and `sync_error`.
+pub const FEATURE_DISK_ERRORS: &str = "disk-errors";
+
+/// The faults that a node simulates during one step.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct StepFaults {
+    /// Halt after this many effects, which may be 0.
+    pub halt_after: Option<u64>,
+    /// The `errno` with which each write fails.
+    pub write_error: Option<i32>,
+    /// The `errno` with which each sync fails.
+    pub sync_error: Option<i32>,
+}
 
 /// One step of input to a node.
 #[derive(Debug, Deserialize)]
@@ -69,7 +82,7 @@ pub fn push_step<'a>(
     now_ns: u64,
     deliver: impl IntoIterator<Item = &'a [u8]>,
     synced: Option<u64>,
-    halt_after: Option<u64>,
+    faults: StepFaults,
 ) {
     put(line, format_args!(r#"{{"step":{step},"now_ns":{now_ns},"deliver":["#));
     for (nth, envelope) in deliver.into_iter().enumerate() {
@@ -82,8 +95,14 @@ pub fn push_step<'a>(
     if let Some(syncs) = synced {
         put(line, format_args!(r#","synced":{syncs}"#));
     }
-    if let Some(effects) = halt_after {
+    if let Some(effects) = faults.halt_after {
         put(line, format_args!(r#","halt_after":{effects}"#));
+    }
+    if let Some(errno) = faults.write_error {
+        put(line, format_args!(r#","write_error":{errno}"#));
+    }
+    if let Some(errno) = faults.sync_error {
+        put(line, format_args!(r#","sync_error":{errno}"#));
     }
     line.extend_from_slice(b"}\n");
 }
@@ -199,7 +218,8 @@ mod tests {
         let envelope = br#"{"src":"c1","dest":"n1","body":{"type":"read","msg_id":1,"key":"x"}}"#;
         let with_newline = [&envelope[..], b"\n"].concat();
         let mut line = Vec::new();
-        push_step(&mut line, 17, 99, [&envelope[..], &with_newline], Some(2), Some(0));
+        let faults = StepFaults { halt_after: Some(0), ..StepFaults::default() };
+        push_step(&mut line, 17, 99, [&envelope[..], &with_newline], Some(2), faults);
         assert_eq!(line.iter().filter(|&&byte| byte == b'\n').count(), 1);
         let step = Step::parse(&line).unwrap();
         assert_eq!((step.step, step.now_ns), (17, 99));

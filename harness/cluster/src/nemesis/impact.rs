@@ -6,6 +6,7 @@ use results::fault_group::Group;
 use serde_json::{Map, Value as Json};
 
 use super::effects;
+use super::kinds::disk;
 use super::kinds::flap;
 use super::kinds::membership;
 use crate::net::Effect;
@@ -33,6 +34,8 @@ pub enum Excuse {
 pub struct Impact {
     pub down: NodeSet,
     pub excuse: Excuse,
+    /// Whether a node is down only in that its disk blocks. A leader may still send heartbeats.
+    pub blocks_disk: bool,
     /// For each node, the nodes that its messages reach, including itself.
     reaches: Vec<NodeSet>,
 }
@@ -40,7 +43,12 @@ pub struct Impact {
 impl Impact {
     /// A healthy cluster.
     pub fn none(nodes: usize) -> Impact {
-        Impact { down: 0, excuse: Excuse::None, reaches: vec![(1 << nodes) - 1; nodes] }
+        Impact {
+            down: 0,
+            excuse: Excuse::None,
+            blocks_disk: false,
+            reaches: vec![(1 << nodes) - 1; nodes],
+        }
     }
 
     /// The effect of one fault. An unknown fault counts its targets as down, and excuses the rest
@@ -66,7 +74,9 @@ impl Impact {
             }
         }
 
+        impact.blocks_disk = fault == disk::DISK_STALL.name;
         (impact.down, impact.excuse) = match Group::of_fault(fault) {
+            _ if impact.blocks_disk => (set(targets), Excuse::None),
             Some(Group::Kill | Group::Pause | Group::Process) => (set(targets), Excuse::None),
             // A leader with one stalled thread may keep sending heartbeats.
             Some(Group::Stall) => (set(targets), Excuse::WhileActive),
@@ -100,6 +110,7 @@ impl Impact {
     /// The combined effect of `self` and `other`.
     pub fn and(mut self, other: &Impact) -> Impact {
         self.down |= other.down;
+        self.blocks_disk |= other.blocks_disk;
         self.excuse = self.excuse.max(other.excuse);
         self.reaches.iter_mut().zip(&other.reaches).for_each(|(ours, theirs)| *ours &= theirs);
         self
@@ -145,7 +156,7 @@ mod tests {
             let mut draw = Stream::new(seed, "core").at(0);
             let reaches = (0..5).map(|at| draw.below(32) | draw.below(32) | (1 << at)).collect();
             let down = draw.below(32) & draw.below(32);
-            let impact = Impact { down, excuse: Excuse::None, reaches };
+            let impact = Impact { down, excuse: Excuse::None, blocks_disk: false, reaches };
             let sends = |a: usize, b: usize| impact.reaches[a] & (1 << b) != 0;
             let degree = |a, set| members(set).filter(|&b| sends(a, b) && sends(b, a)).count();
             let sets = (0..32).filter(|&set| set & down == 0);

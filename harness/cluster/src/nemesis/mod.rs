@@ -84,8 +84,12 @@ pub enum Need {
     OwnedClocks,
     /// The harness owns the nodes' disks (lockstep).
     OwnedDisks,
-    /// File syscalls can be made to fail (traced lockstep).
+    /// Writes and syncs can fail (traced lockstep, or the feature `disk-errors`).
     DiskErrors,
+    /// Syncs can block (traced lockstep, or the feature `late-sync`).
+    DiskStalls,
+    /// Writes can end early (traced lockstep).
+    ShortWrites,
     /// Threads can be stopped at breakpoints (traced lockstep).
     Sites,
     /// Nodes can crash within a step on request (lockstep, feature `halt`).
@@ -122,7 +126,9 @@ impl Need {
             Need::Sockets => "mode tcp, or an unmodified binary in lockstep",
             Need::OwnedClocks => "mode lockstep, or an explicit request (`--faults clock`)",
             Need::OwnedDisks => "mode lockstep",
-            Need::DiskErrors | Need::Sites => "lockstep under ptrace",
+            Need::DiskErrors => "lockstep under ptrace, or nodes with the feature `disk-errors`",
+            Need::DiskStalls => "lockstep under ptrace, or nodes that run with `late-sync`",
+            Need::ShortWrites | Need::Sites => "lockstep under ptrace",
             Need::Halt => "mode lockstep and nodes that offer `halt`",
             Need::Transfer => "nodes or a client program with the feature `transfer`",
             Need::Membership => "nodes or a client program with the feature `membership`",

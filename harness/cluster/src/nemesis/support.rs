@@ -15,9 +15,8 @@ impl FaultKind {
         match (self.needs, self.assumes) {
             (Some(Need::RoutedClients), _) => can.routes_messages,
             (Some(Need::Sockets), _) => can.tcp_faults,
-            (Some(Need::OwnedDisks), _) => can.disk_faults,
-            (Some(Need::DiskErrors), _) => can.disk_errors,
-            (Some(Need::Sites), _) => can.intercepts_syscalls,
+            (Some(Need::OwnedDisks | Need::DiskErrors | Need::DiskStalls), _) => can.disk_faults,
+            (Some(Need::Sites | Need::ShortWrites), _) => can.intercepts_syscalls,
             (Some(Need::KeyExchange), _) => can.message_faults,
             (Some(Need::Halt), _) => can.crash_points,
             (Some(Need::Restarts | Need::Upgrade), _) => can.restarts,

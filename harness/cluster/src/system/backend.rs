@@ -35,10 +35,8 @@ pub struct Capabilities {
     pub tcp_backoff: bool,
     /// Each client has its own links, to which rules apply.
     pub client_links: bool,
-    /// The files of a crashed node can be corrupted.
+    /// Writes and syncs can fail or block, and the files of a crashed node can be corrupted.
     pub disk_faults: bool,
-    /// Writes and syncs can fail or block, and writes can be short.
-    pub disk_errors: bool,
     /// A node can be killed at a chosen point of its execution.
     pub crash_points: bool,
     /// Nodes can be sent SIGTERM, and can restart with another data directory or binary.
@@ -76,7 +74,6 @@ impl Backend {
             tcp_backoff:            [true,  false, false,   false, false][column],
             client_links:           [true,  true,  true,    false, true ][column],
             disk_faults:            [false, false, true,    true,  true ][column],
-            disk_errors:            [false, false, false,   true,  true ][column],
             crash_points:           [false, false, true,    true,  true ][column],
             restarts:               [true,  true,  false,   true,  true ][column],
             intercepts_syscalls:    [false, false, false,   true,  true ][column],

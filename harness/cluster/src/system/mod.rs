@@ -62,7 +62,7 @@ pub use tables::command_lines::{ClientCommand, CommandLine, CommandLines, Sign};
 pub use tables::http::{Exchange, Http, Request};
 pub use tables::known_bug::{KnownBug, Steps, vague_quotation};
 pub use tables::membership::{Membership, Restart, RestartData};
-pub use tables::promises::{Promises, Reads};
+pub use tables::promises::{Conditional, Promises, Reads};
 pub use tables::roles::{
     Commands, MAIN_PROCESS, NodeSpec, Process, RestartPolicy, Role, Roles, Tests,
 };

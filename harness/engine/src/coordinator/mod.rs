@@ -164,6 +164,7 @@ impl Coordinator {
             nodes: Nodes::new(&plan.nodes)
                 .with_byzantine(plan.byzantine, model::byzantine_quorum(plan.family, members.len()))
                 .with_spared(plan.spared)
+                .with_disk_recovery(plan.exits.recovers_from_disk_errors)
                 .with_kept_roles(plan.faults.keeps_roles)
                 .with_clients_at(&plan.clients.nodes)
                 .with_processes(plan.processes),
@@ -488,6 +489,7 @@ impl Coordinator {
                 {
                     wait.polled(now, &node, &report);
                 }
+                self.nodes.note_survival(&node, now);
                 self.faults.restarts.lost_data.polled(now, &self.nodes, out);
                 if let Some(aim) = &mut self.aim
                     && let Some(leader) =

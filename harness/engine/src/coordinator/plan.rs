@@ -234,6 +234,8 @@ pub struct ExitPlan {
     pub durable: bool,
     /// Whether the promise also covers this run's power losses.
     pub keeps_state: bool,
+    /// Whether a node that survives a disk error must serve again without a restart.
+    pub recovers_from_disk_errors: bool,
     /// The nodes that are not restarted once the workload has begun.
     pub doomed: Vec<NodeId>,
 }

@@ -36,6 +36,9 @@ pub(crate) const UNANSWERED: &str = "unanswered";
 /// The check name under which a soak reports that the nodes of a run never served.
 pub const START: &str = "start";
 
+/// The check name under which a case of the Raft suite reports its own expectation.
+pub const RAFT_SUITE: &str = "raft-suite";
+
 /// The check names under which a soak reports exceeded performance limits.
 pub const THRESHOLDS: [&str; 3] = ["outage", "latency", "throughput"];
 
@@ -46,6 +49,7 @@ const CHECKS: &[&str] = &[
     ASSERTIONS,
     AVAILABILITY,
     COMMANDS,
+    RAFT_SUITE,
     "confidentiality",
     "durability",
     "staleness",

@@ -29,6 +29,7 @@ fn terms(scenario: &Settings, system: &System, timing: Timing) -> Option<Terms> 
     Some(Terms {
         tolerates: tolerates.unwrap_or(0) as usize,
         partial_partitions: false,
+        disk_stalls: false,
         byzantine: 0,
         twins: 0,
         outage_limit: Span(elections.max(scenario.op_timeout.0.saturating_mul(OP_TIMEOUTS))),
@@ -64,6 +65,7 @@ impl Prepared {
         let byzantine = (0..nodes.len()).filter(|at| cast.contains(&nodes[*at])).map(|at| 1 << at);
         Some(Terms {
             partial_partitions,
+            disk_stalls: promises.serves_in_disk_stalls(&self.options(seed)),
             byzantine: byzantine.sum(),
             twins: cast.twins.len(),
             ..terms

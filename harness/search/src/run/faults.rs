@@ -15,11 +15,13 @@ use cluster::nemesis::kinds::stall;
 use cluster::nemesis::schedule::moments::Condition;
 use cluster::nemesis::{self, Assumption, FaultKind, Need};
 use cluster::programs::interned;
-use cluster::system::{Options, System, model};
+use cluster::system::{Conditional, Options, Promises, System, model};
 use engine::coordinator::event::Nanos;
 use judge::CheckerChoice;
 use protocol::describe::Describe;
 use protocol::framing::Framing;
+use protocol::launch::Disk;
+use protocol::lockstep::{FEATURE_DISK_ERRORS, FEATURE_LATE_SYNC};
 use results::Settings;
 use results::fault_group::Group;
 use results::manifest::PeerDelivery;
@@ -96,7 +98,7 @@ pub fn choose(
     let mut outside = Vec::new();
     let mut chosen = Vec::new();
     let mut unsupported = None;
-    for kind in kinds.into_iter().filter(|kind| !is_unrequested(kind, scenario, system)) {
+    for kind in kinds.into_iter().filter(|kind| !is_unrequested(kind, scenario, system, describe)) {
         let by_name = scenario.faults.iter().any(|name| name == kind.name);
         if let Err(error) = check_fault(kind, scenario, system, describe) {
             if by_name {
@@ -162,19 +164,34 @@ pub fn choose(
     Ok(Faults { chosen, script, outside, left_out, quota })
 }
 
-fn is_listed(kind: &FaultKind, system: &System) -> bool {
-    system.promises.faults.iter().any(|name| name == kind.name || name == kind.group_name())
+/// Whether the system tolerates an opt-in fault: its file lists it, or its nodes or promises ask
+/// for it.
+pub fn is_listed(kind: &FaultKind, system: &System, describe: Option<&Describe>) -> bool {
+    let Promises { faults, disk_errors, disk_stalls, .. } = &system.promises;
+    let is_promised = match kind.needs {
+        Some(Need::DiskErrors) => Conditional::may_hold(disk_errors),
+        Some(Need::DiskStalls) => Conditional::may_hold(disk_stalls),
+        _ => false,
+    };
+    let is_offered =
+        kind.group == Some(Group::Disk) && system.offers(describe, FEATURE_DISK_ERRORS);
+    is_promised || is_offered || faults.iter().any(|name| kind.is_called(name))
 }
 
 /// Whether this is an opt-in fault that neither the system nor the user enabled. The user enables
 /// it by naming the fault, or a group that has only opt-in faults.
-pub fn is_unrequested(kind: &FaultKind, scenario: &Settings, system: &System) -> bool {
+pub fn is_unrequested(
+    kind: &FaultKind,
+    scenario: &Settings,
+    system: &System,
+    describe: Option<&Describe>,
+) -> bool {
     let is_opt_in = |kind: &FaultKind| kind.assumes == Some(Assumption::Listed);
     let is_opt_in_group =
         || nemesis::all().into_iter().filter(|it| it.group == kind.group).all(is_opt_in);
     let requests =
         |name: &String| name == kind.name || (name == kind.group_name() && is_opt_in_group());
-    is_opt_in(kind) && !is_listed(kind, system) && !scenario.faults.iter().any(requests)
+    is_opt_in(kind) && !is_listed(kind, system, describe) && !scenario.faults.iter().any(requests)
 }
 
 /// Validates the scripted faults, and pairs each with its kind.
@@ -451,8 +468,14 @@ pub fn offers(
             (can.virtual_time && !is_undeclared) || clocks_are_asked_for(scenario)
         }
         Need::OwnedDisks => can.disk_faults,
-        Need::DiskErrors => can.disk_errors,
-        Need::Sites => can.intercepts_syscalls,
+        Need::DiskErrors => {
+            can.disk_faults && (can.intercepts_syscalls || feature(FEATURE_DISK_ERRORS))
+        }
+        Need::DiskStalls => {
+            let syncs_late = scenario.disk == Disk::LateSync && feature(FEATURE_LATE_SYNC);
+            can.disk_faults && (can.intercepts_syscalls || syncs_late)
+        }
+        Need::Sites | Need::ShortWrites => can.intercepts_syscalls,
         Need::Halt => can.crash_points && (can.intercepts_syscalls || feature("halt")),
         Need::Transfer => feature("transfer") || of_client("transfer"),
         Need::Membership => feature("membership") || of_client("membership"),
@@ -532,14 +555,14 @@ fn broken(
         Assumption::NoticesDamage => !system.model.notices_damage,
         // Only a protocol without quorums needs synchrony to be safe.
         Assumption::Listed if kind.group == Some(Group::Adversary) => {
-            system.family().progress == Progress::Convergence && !is_listed(kind, system)
+            system.family().progress == Progress::Convergence && !is_listed(kind, system, describe)
         }
         // A Byzantine family promises to tolerate these faults through `tolerates`, which `Quota`
         // checks.
         Assumption::Listed if super::byzantine::is_byzantine(kind) => {
-            system.family().failures != Failures::Byzantine && !is_listed(kind, system)
+            system.family().failures != Failures::Byzantine && !is_listed(kind, system, describe)
         }
-        Assumption::Listed => !is_listed(kind, system),
+        Assumption::Listed => !is_listed(kind, system, describe),
     })
 }
 

@@ -16,7 +16,7 @@ impl Prepared {
         let mut warnings = system::model::warnings(&system.model, scenario.nodes);
         for kind in nemesis::all() {
             if scenario.faults.iter().any(|name| name == kind.group_name())
-                && !faults::is_unrequested(kind, scenario, system)
+                && !faults::is_unrequested(kind, scenario, system, describe.as_ref())
                 && let Err(why) = faults::check_fault(kind, scenario, system, describe.as_ref())
             {
                 warnings.push(format!("not injected: {why}"));
@@ -50,8 +50,9 @@ impl Prepared {
     /// The opt-in faults of the requested groups that `promises.faults` does not list.
     pub fn unlisted(&self) -> Vec<&'static str> {
         let kinds = nemesis::select(&self.scenario.faults).unwrap_or_default().into_iter();
+        let Prepared { scenario, built: Built { system, describe, .. }, .. } = self;
         let unlisted =
-            kinds.filter(|kind| faults::is_unrequested(kind, &self.scenario, &self.built.system));
+            kinds.filter(|kind| faults::is_unrequested(kind, scenario, system, describe.as_ref()));
         unlisted.map(|kind| kind.name).collect()
     }
 

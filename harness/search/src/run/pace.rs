@@ -82,7 +82,7 @@ pub fn add_heuristics(system: &System, given: &PartialSettings, run: &mut Settin
         added.push(Heuristic::DrawnLoad);
     }
 
-    let has_disks = system.backend(run.mode).capabilities().disk_errors;
+    let has_disks = system.backend(run.mode).is_traced();
     let is_listed = run.heuristics().iter().any(|it| it == Heuristic::SlowSyncs.name());
     if has_disks && system.promises.may_survive_power_loss() && !is_listed {
         added.push(Heuristic::SlowSyncs);

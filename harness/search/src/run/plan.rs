@@ -62,7 +62,7 @@ impl Prepared {
             Schedule::Episodes(_) => self.heuristics.without(Heuristic::Rush),
             _ => self.heuristics,
         };
-        let loses_power = can.disk_errors
+        let loses_power = can.intercepts_syscalls
             && self.promises_power_loss(seed)
             && self.disk(seed) == protocol::launch::Disk::ForgetUnsynced;
         let heuristics =
@@ -198,6 +198,9 @@ impl Prepared {
             transient_errors: system.transient_errors.clone(),
             durable: system.model.durable,
             keeps_state: !self.kills_discard_state(seed),
+            recovers_from_disk_errors: system
+                .promises
+                .recovers_from_disk_errors(&self.options(seed)),
             doomed: nodes[..doomed].to_vec(),
         }
     }

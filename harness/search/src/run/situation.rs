@@ -81,6 +81,17 @@ impl Prepared {
                 system.roles.is_empty() && tolerated(count) >= count / 2,
                 format!("one group without roles that tolerates {} failures", count / 2),
             ),
+            Need::Fault(name) => {
+                let (kind, describe) = (nemesis::by_name(name)?, self.built.describe.as_ref());
+                let is_supported = faults::check_fault(kind, &self.scenario, system, describe);
+                match kind.needs.filter(|_| is_supported.is_err()) {
+                    Some(need) => (false, need.name().to_owned()),
+                    None => (
+                        faults::is_listed(kind, system, describe),
+                        format!("`{name}` in `promises.faults`"),
+                    ),
+                }
+            }
             Need::Reordering => {
                 (self.tolerates_group("reorder"), "the fault `reorder-all`".to_owned())
             }

@@ -1,13 +1,15 @@
 //! The table of situations: the features that each needs from the system, and the rule of Raft that
 //! it tests.
 
+use cluster::nemesis::kinds::disk::{DISK_STALL, SYNC_ERROR};
+
 use super::load::{self, Load};
 use super::reached::{self, Reached};
 use super::record::Record;
 use super::script::{ALL, Script};
 use super::{progress, steering};
 use Need::{
-    Compaction, Durability, EarlyStart, HighRate, LargeValues, Membership, Nodes, Pauses,
+    Compaction, Durability, EarlyStart, Fault, HighRate, LargeValues, Membership, Nodes, Pauses,
     Reordering, Snapshots, Tolerance, Transfer,
 };
 
@@ -25,6 +27,8 @@ pub enum Need {
     Tolerance,
     /// One Raft group of this size, in place of five nodes, which tolerates the loss of a minority.
     Nodes(u32),
+    /// The run supports this opt-in fault, and the system tolerates it.
+    Fault(&'static str),
     /// Peer messages may overtake each other.
     Reordering,
     /// Snapshots at this interval.
@@ -227,4 +231,8 @@ cases! {
         "A node that hears from a leader grants no vote within the minimum election timeout (Raft dissertation, 4.2.3)." => PROGRESS;
     absent_successor "absent-successor" [Tolerance, Transfer] "leadership is transferred to an isolated node"
         "A leader aborts a transfer after about an election timeout, and accepts requests again (Raft dissertation, 3.10)." => PROGRESS;
+    disk_error "disk-error" [Tolerance, Durability, Fault(SYNC_ERROR)] "a leader or a follower gets a passing disk error"
+        "A node acknowledges only what it has stored, and otherwise stops or recovers (Raft paper, figure 2)." => &["liveness", "durable-before-sent"];
+    blocked_disk "blocked-disk" [Tolerance, Fault(DISK_STALL.name)] "the disk of a leader or a follower blocks"
+        "A minority of slow servers need not affect the cluster, so a leader that cannot commit must step down (Raft paper, 2)." => PROGRESS;
 }

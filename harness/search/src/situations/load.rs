@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use cluster::nemesis::kinds::disk::{DISK_STALL, SYNC_ERROR, WRITE_ERROR};
 use cluster::nemesis::schedule::availability::{OP_TIMEOUT_MIN, Terms};
 use cluster::nemesis::schedule::heuristics::Heuristic;
 use cluster::nemesis::schedule::stage::STAGE;
@@ -59,7 +60,7 @@ pub struct Load {
 
 enum Purpose {
     /// The suite chooses the rate and the length of the run, and demands progress.
-    Suite { promises_partial_partitions: bool },
+    Suite(Terms),
     /// A variation keeps those of its scenario, and has only the ordinary checks.
     Variation(Stream),
 }
@@ -83,7 +84,7 @@ impl Load {
         terms: Terms,
     ) -> Load {
         let (start, length) = terms.episode(Duration::ZERO, Duration::ZERO);
-        let purpose = Purpose::Suite { promises_partial_partitions: terms.partial_partitions };
+        let purpose = Purpose::Suite(terms);
         Load { run, nodes, election_timeout, start, length, rest: election_timeout, purpose }
     }
 
@@ -107,7 +108,7 @@ impl Load {
 
     /// Demands no progress, so that the suite can do with this many election timeouts.
     fn only_observe(&mut self, timeouts: u32) {
-        if matches!(self.purpose, Purpose::Suite { .. }) {
+        if matches!(self.purpose, Purpose::Suite(_)) {
             self.run.availability = None;
             (self.start, self.length) = (self.election_timeout, self.election_timeout * timeouts);
         }
@@ -117,7 +118,7 @@ impl Load {
     fn raise_rate(&mut self, seconds: u64) {
         self.only_observe(0);
         match &self.purpose {
-            Purpose::Suite { .. } => {
+            Purpose::Suite(_) => {
                 self.run.clients = self.run.clients.max(HIGH_RATE_CLIENTS);
                 (self.run.rate, self.length) = (Some(HIGH_RATE), Duration::from_secs(seconds));
             }
@@ -136,7 +137,7 @@ impl Load {
     /// In the suite, the second variation selects the second of `all`. Otherwise the seed picks one.
     fn choose<T: Copy>(&self, all: &[T], is_second: bool) -> T {
         match &self.purpose {
-            Purpose::Suite { .. } => all[usize::from(is_second)],
+            Purpose::Suite(_) => all[usize::from(is_second)],
             Purpose::Variation(stream) => *stream.at(2).pick(all).expect("there is a choice"),
         }
     }
@@ -188,15 +189,15 @@ impl Load {
         self.separate(&[node], &self.others(&[node]), resets);
     }
 
-    /// Prepares for a partition that is one-way or not transitive.
-    fn demand_only_if_promised(&mut self) {
-        if matches!(self.purpose, Purpose::Suite { promises_partial_partitions: false }) {
+    /// Prepares for a fault under which Raft itself promises no progress.
+    fn demand_only_if(&mut self, is_promised: fn(&Terms) -> bool) {
+        if matches!(&self.purpose, Purpose::Suite(terms) if !is_promised(terms)) {
             self.only_observe(9);
         }
     }
 
     fn drop_inbound(&mut self, node: Node, heard: &[Node]) {
-        self.demand_only_if_promised();
+        self.demand_only_if(|it| it.partial_partitions);
 
         // Over TCP, a reset would end both directions of a connection.
         let links = self.links(&self.others(&[&[node], heard].concat()), &[node]);
@@ -297,7 +298,7 @@ pub(crate) fn follower_sends_only(load: &mut Load, _: bool) {
 }
 
 pub(crate) fn one_link(load: &mut Load, resets: bool) {
-    load.demand_only_if_promised();
+    load.demand_only_if(|it| it.partial_partitions);
     load.separate(&[LEADER], &[FOLLOWER], resets);
 }
 
@@ -310,7 +311,7 @@ pub(crate) fn absent_successor(load: &mut Load, resets: bool) {
     load.add("transfer-leader", asked, timeout, &[FOLLOWER], json!({ STAGE: true }));
 
     // A later transfer shows that the system acts on such requests at all.
-    if matches!(load.purpose, Purpose::Suite { .. }) {
+    if matches!(load.purpose, Purpose::Suite(_)) {
         load.rest = 6 * timeout;
     }
     let asked = load.start + load.length + load.rest * 2 / 3;
@@ -334,4 +335,25 @@ pub(crate) fn full_pipeline(load: &mut Load, blocks_replies: bool) {
             json!({ "links": links, "effect": "delay", "min": by, "max": by, "shape": "uniform" });
         load.add("delay-one-way", load.start, load.length, &[FOLLOWER], params);
     }
+}
+
+pub(crate) fn disk_error(load: &mut Load, is_second: bool) {
+    load.only_observe(6);
+
+    // A second error could end the node, and its restart would hide that it was stuck.
+    let errors = [
+        (LEADER, SYNC_ERROR),
+        (FOLLOWER, WRITE_ERROR),
+        (LEADER, WRITE_ERROR),
+        (FOLLOWER, SYNC_ERROR),
+    ];
+    let (node, kind) = load.choose(&errors, is_second);
+    let params = json!({ "errno": "EIO", "skip": 0, "once": false, "drop_dirty": false });
+    load.add(kind, load.start, load.length / 3, &[node], params);
+}
+
+pub(crate) fn blocked_disk(load: &mut Load, is_second: bool) {
+    load.demand_only_if(|it| it.disk_stalls);
+    let node = load.choose(&[LEADER, FOLLOWER], is_second);
+    load.add(DISK_STALL.name, load.start, load.length, &[node], json!({ "skip": 0 }));
 }

@@ -2,9 +2,11 @@
 //! the progress that the cluster made.
 //!
 //! The check `availability` judges that progress. Raft itself promises none under a partition that
-//! is one-way or not transitive, so without the system's own promise such a case only reports.
+//! is one-way or not transitive, or with a blocked disk. Without the system's own promise, such a
+//! case only reports.
 
 use protocol::NodeId;
+use results::fault_log::FaultEvidence;
 use results::link::Link;
 use results::{FaultEvent, FaultOp};
 
@@ -42,6 +44,13 @@ impl<'a> Fault<'a> {
         self.links.iter().filter(|link| link.to == *self.leader).count()
     }
 
+    /// Its first target, with the role that the node had.
+    fn describe_target(&self, record: &Record) -> Result<String, &'static str> {
+        let node = injection(record, 0).and_then(|event| event.targets.first());
+        let node = node.ok_or("the fault hit no node")?;
+        Ok(format!("the {} {node}", if node == self.leader { "leader" } else { "follower" }))
+    }
+
     /// The times at which writes succeeded during it. A leader may serve reads while it refuses those.
     fn writes(&self, record: &Record) -> Vec<i64> {
         let writes = record.history.iter().filter(|it| it.phase == "ok" && it.f != "read");
@@ -70,14 +79,19 @@ fn injection(record: &Record, nth: u32) -> Option<&FaultEvent> {
     record.faults.iter().find(|event| event.id == id && event.op == FaultOp::Inject)
 }
 
-fn under_partial_partition(record: &Record, fault: &Fault<'_>, what: String) -> Reached {
-    let evidence = format!("{what}, {}", fault.describe_progress(record));
-    if record.promises.partial_partitions {
+/// The check `availability` has judged the progress only under the promise with this key.
+fn if_promised(is_promised: bool, key: &str, evidence: String) -> Reached {
+    if is_promised {
         return reached(evidence);
     }
 
-    let evidence = format!("{evidence}; `promises.partial_partitions` would demand progress");
+    let evidence = format!("{evidence}; `promises.{key}` would demand progress");
     Ok(Situation { evidence, outcome: Outcome::Avoided })
+}
+
+fn under_partial_partition(record: &Record, fault: &Fault<'_>, what: String) -> Reached {
+    let evidence = format!("{what}, {}", fault.describe_progress(record));
+    if_promised(record.promises.partial_partitions, "partial_partitions", evidence)
 }
 
 pub fn deposed_leader(record: &Record) -> Reached {
@@ -210,4 +224,22 @@ pub fn full_pipeline(record: &Record) -> Reached {
     let count = fault.writes(record).len();
     require(count >= PIPELINE_MIN, "too few writes succeeded to fill a window of appends")?;
     reached(format!("{count} writes succeeded while one follower's replies were late"))
+}
+
+pub fn disk_error(record: &Record) -> Reached {
+    let node = Fault::of(record)?.describe_target(record)?;
+    let mut events = record.faults.iter().filter(|event| event.id == u64::from(MARKS));
+    if events.any(|it| matches!(it.observed(), FaultEvidence::Refused { .. })) {
+        return reached(format!("{node} stopped on a disk error, and was restarted"));
+    }
+
+    let evidence = format!("{node} kept running after a disk error");
+    if_promised(record.promises.disk_errors, "disk_errors", evidence)
+}
+
+pub fn blocked_disk(record: &Record) -> Reached {
+    let fault = Fault::of(record)?;
+    let (node, progress) = (fault.describe_target(record)?, fault.describe_progress(record));
+    let evidence = format!("while the disk of {node} blocked, {progress}");
+    if_promised(record.promises.disk_stalls, "disk_stalls", evidence)
 }

@@ -242,6 +242,8 @@ fn rival_after_restart(record: &Record, role: &str) -> Reached {
     };
     require(has_role, "the node was not killed in that role")?;
 
+    require(record.has_restarted(node, &(killed..=asked)), "the node did not restart in time")?;
+
     let has_rival = record.vote(4, term) == Some(rival) && record.at(1, asked).term <= term;
     require(has_rival, "no other candidate asked for a vote in that term")?;
     reached(format!(
@@ -362,21 +364,25 @@ fn last_isolation(record: &Record) -> Option<(&NodeId, i64, i64)> {
     ))
 }
 
+/// Whether a node has campaigned before a time, and has appended nothing since.
+fn is_campaigning(record: &Record, node: &NodeId, time: i64) -> bool {
+    let before = record.of(node).filter(|event| event.head.t_ns < time);
+    let campaigns = before.filter_map(|event| match &event.kind {
+        TraceKind::Step(step) if step.role.contains("candidate") => Some(true),
+        TraceKind::Vote(vote) if vote.cand == *node => Some(true),
+        TraceKind::Append(_) => Some(false),
+        _ => None,
+    });
+    campaigns.last() == Some(true)
+}
+
 pub(crate) fn disruptive_rejoin(record: &Record) -> Reached {
     let (node, from, until) = last_isolation(record).ok_or("no node was isolated")?;
     let leaders = record.leaders().filter(|it| it.node != *node && record.leads_at(it, until));
     let leader = leaders.max_by_key(|it| it.term).ok_or("the majority had no leader")?;
 
     let before = |time| record.of(node).filter(move |event| event.head.t_ns < time);
-    let campaigns = before(until).filter_map(|event| match &event.kind {
-        TraceKind::Step(step) if step.role.contains("candidate") => Some(true),
-        TraceKind::Vote(vote) if vote.cand == *node => Some(true),
-        TraceKind::Append(_) => Some(false),
-        _ => None,
-    });
-    if campaigns.last() != Some(true) {
-        return Err("the isolated node logged no campaign");
-    }
+    require(is_campaigning(record, node, until), "the isolated node logged no campaign")?;
 
     let term_at = |time| before(time).map(|event| event.head.term).max().unwrap_or(0);
     let term = term_at(until);
@@ -419,6 +425,9 @@ pub(crate) fn restart_roles(record: &Record) -> Reached {
         record.at(5, killed).term > before.term || record.leads_at(before, killed),
         "neither a candidate nor a leader was killed",
     )?;
+    let has_restarted = |node| record.has_restarted(node, &(killed..=i64::MAX));
+    require(record.nodes.iter().all(has_restarted), "some node did not restart")?;
+
     let after =
         record.leaders().find(|it| it.t_ns > killed).ok_or("no node won after the restart")?;
     reached(format!(
@@ -459,6 +468,9 @@ pub(crate) fn idle_link(record: &Record) -> Reached {
 pub(crate) fn stale_append(record: &Record) -> Reached {
     let held = record.mark(0)?;
     let old = record.leading(1, *held.start()).ok_or("the messages were not a leader's")?;
+    let has_entries = record.at(1, *held.end()).end() > record.at(1, *held.start()).end();
+    require(has_entries, "the old leader had no new entry to send")?;
+
     let new = record.leaders().find(|it| it.term > old.term && held.contains(&it.t_ns));
     let new = new.filter(|_| record.served("write", &held).next().is_some());
     let term = new.ok_or("no later leader committed a write in time")?.term;
@@ -633,11 +645,15 @@ pub(crate) fn compacted_vote(record: &Record) -> Reached {
         "no voter installed a snapshot that replaced its whole log",
     )?;
     require(refused(record, 3, 5, &period), "that voter was not free, or was not asked")?;
+
+    let winner = record.leaders().find(|it| it.t_ns >= *period.start()).ok_or("no node won")?;
     reached(format!(
-        "{} had only the snapshot at index {}, refused {}, and then took part in an election",
+        "{} had only the snapshot at index {} and refused {}, and {} won term {}",
         record.id(3),
         voter.snapshot,
-        record.id(5)
+        record.id(5),
+        winner.node,
+        winner.term
     ))
 }
 
@@ -645,7 +661,7 @@ pub(crate) fn snapshot_serves(record: &Record) -> Reached {
     let period = record.mark(0)?;
     let index = installed(record, &record.period(EXPECTATIONS).ok_or("the script was cut short")?)?;
     let serves = record.leading(5, *period.start()).is_some()
-        && record.served("read", &period).next().is_some();
+        && record.served("read", &period).any(|it| it.node.as_ref() == Some(record.id(5)));
     require(serves, "the node served no read as the leader")?;
     reached(format!(
         "{} served a read from the snapshot that it had installed at index {index}",
@@ -721,6 +737,7 @@ pub(crate) fn removed_node(record: &Record) -> Reached {
     let leader = record.leading(1, *period.start()).ok_or("the leader changed too early")?;
     let knows = record.at(5, *period.end()).end() >= record.at(1, *period.start()).end();
     require(!knows, "the node did not miss the entry that removed it")?;
+    require(is_campaigning(record, removed, *period.end()), "the removed node logged no campaign")?;
 
     let what = format!("{removed} was removed without its knowledge, and {}", leader.node);
     if record.leads_at(leader, *period.end()) {

@@ -38,6 +38,8 @@ pub struct Operation {
 #[derive(Clone, Copy, Default)]
 pub struct Promised {
     pub partial_partitions: bool,
+    pub disk_errors: bool,
+    pub disk_stalls: bool,
     pub replies: bool,
     pub admin_requests: bool,
 }
@@ -120,6 +122,8 @@ impl Record {
             has_pre_vote_option: options.get("pre_vote").is_some_and(|it| *it == true || *it == 1),
             promises: Promised {
                 partial_partitions: promises.serves_in_partial_partitions(options),
+                disk_errors: promises.recovers_from_disk_errors(options),
+                disk_stalls: promises.serves_in_disk_stalls(options),
                 replies: promises.answers_each_request(options),
                 admin_requests: promises.grants_admin_requests(options),
             },
@@ -176,6 +180,12 @@ impl Record {
             }
         }
         view
+    }
+
+    /// Whether a node started again in a period.
+    pub fn has_restarted(&self, node: &NodeId, period: &Period) -> bool {
+        let mut starts = self.of(node).filter(|it| matches!(it.kind, TraceKind::Start(_)));
+        starts.any(|it| it.head.inc > 0 && period.contains(&it.head.t_ns))
     }
 
     /// The node's election, if it leads at a time.

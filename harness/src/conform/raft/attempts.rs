@@ -5,11 +5,13 @@
 //! one, and only repetitions that all make progress excuse a stall.
 
 use cluster::system::options::Values;
-use judge::signature::Signature;
+use judge::signature::{RAFT_SUITE, Signature};
+use judge::triage::finding::StoredFinding;
 use results::{CheckVerdict, Overall, RunDir};
 use search::run::Backend;
 use search::situations::cases::Case;
-use search::situations::reached::{self, Outcome};
+use search::situations::reached::{self, Outcome, Reached, Situation};
+use search::situations::record::Record;
 
 use super::options::{self, Coverage};
 use super::suite::{Attempt, NeverServed, Suite};
@@ -27,7 +29,7 @@ enum Shown {
     /// The situation occurred, but the run tested too little.
     Vacuous,
     Held,
-    /// A violation that the user knows.
+    /// A failure that the user knows.
     Known,
     Undecided,
     /// No progress within the script's patience, which unlucky election timeouts may explain.
@@ -175,28 +177,55 @@ impl Attempts<'_> {
             }
         };
 
-        let (shown, status, detail) = self.judge(&attempt);
+        let (mut shown, mut status, detail) = self.judge(&attempt);
+        let unmet = self.unmet_expectation(&attempt);
+        if matches!(shown, Shown::Failed | Shown::Stalled) && self.is_known(&attempt, &unmet) {
+            (shown, status) = (Shown::Known, Status::Known);
+        }
         if shown == Shown::Held {
             self.coverage.add(&values);
         }
         let detail = if shown == Shown::Missed { detail } else { detail + &changed };
-        let fix = match self.breaks_rule(&attempt) {
+        let fix = match unmet.is_some() || self.breaks_rule(&attempt) {
             true => format!("See the run's report. It breaks this rule: {}", self.case.rule),
             false => "See the run's report.".to_owned(),
         };
+        let mut signatures = attempt.signatures();
+        signatures.extend(unmet.map(|it| it.signature));
         let row = row(self.case, status, detail, Some(&attempt.dir));
-        Ok((shown, Row { fix: Some(fix), signatures: attempt.signatures(), ..row }))
+        Ok((shown, Row { fix: Some(fix), signatures, ..row }))
     }
 
-    /// Whether the case's own expectation has failed, or its situation has led to a finding that its
-    /// rule prevents.
+    fn situation(&self, record: &Record) -> Reached {
+        let stall = reached::stall(record, self.suite.terms.patience);
+        stall.map_or_else(|| (self.case.reached)(record), Ok)
+    }
+
+    /// The failure of the case's own expectation. A violation explains a lack of progress.
+    fn unmet_expectation(&self, attempt: &Attempt) -> Option<StoredFinding> {
+        let Situation { evidence: reason, outcome } = self.situation(&attempt.record).ok()?;
+        let is_violation = attempt.verdict.verdict == Overall::Violation;
+        let signature = Signature::new(RAFT_SUITE, self.case.id);
+        (outcome == Outcome::Violated || outcome == Outcome::Stalled && !is_violation)
+            .then(|| StoredFinding { signature, reason, ..StoredFinding::default() })
+    }
+
+    /// Whether the user knows every failure of a run.
+    fn is_known(&self, attempt: &Attempt, unmet: &Option<StoredFinding>) -> bool {
+        let has_other = match attempt.verdict.verdict {
+            Overall::Violation => !attempt.is_known,
+            _ => attempt.is_doubtful(),
+        };
+        let known = self.suite.request.known;
+        !has_other && unmet.iter().all(|it| known.identify(it, "").is_known())
+    }
+
+    /// Whether the case's situation has led to a finding that its rule prevents.
     fn breaks_rule(&self, attempt: &Attempt) -> bool {
-        let Ok(situation) = (self.case.reached)(&attempt.record) else { return false };
         let findings = judge::causes::findings(&attempt.verdict);
         let is_found =
             |pattern: &&str| findings.iter().any(|it| it.matches(&Signature::from(*pattern)));
-        matches!(situation.outcome, Outcome::Violated | Outcome::Stalled)
-            || self.case.breaches.iter().any(is_found)
+        (self.case.reached)(&attempt.record).is_ok() && self.case.breaches.iter().any(is_found)
     }
 
     fn judge(&self, attempt: &Attempt) -> (Shown, Status, String) {
@@ -213,20 +242,13 @@ impl Attempts<'_> {
             return (Shown::Avoided, Status::NotOffered, format!("needs a replica on {node}"));
         }
 
-        let stall = reached::stall(record, self.suite.terms.patience);
-        let situation = stall.map_or_else(|| (self.case.reached)(record), Ok);
+        let situation = self.situation(record);
         if let Some(violation) = attempt.finding(CheckVerdict::Violation) {
-            // A known failure says nothing about the case's own expectation.
-            let is_expected = !situation.as_ref().is_ok_and(|it| it.outcome == Outcome::Violated);
             let context = match situation {
                 Ok(situation) => format!("reached: {}", situation.evidence),
                 Err(_) => "failed without reaching the situation".to_owned(),
             };
-            let (shown, status) = match attempt.is_known && is_expected {
-                true => (Shown::Known, Status::Known),
-                false => (Shown::Failed, Status::Fail),
-            };
-            return (shown, status, format!("{context}; {violation}"));
+            return (Shown::Failed, Status::Fail, format!("{context}; {violation}"));
         }
 
         let unknown = attempt.finding(CheckVerdict::Unknown).unwrap_or_default();

@@ -9,7 +9,7 @@ import (
 )
 
 // Journal is an append-only file of JSON records, one per line. A record is atomic. The file is
-// never compacted. A Journal is not safe for concurrent use.
+// never compacted, and a disk error ends the process. A Journal is not safe for concurrent use.
 type Journal[T any] struct {
 	file  *os.File
 	steps *stepper
@@ -41,6 +41,9 @@ func OpenJournal[T any](launch *Launch, name string, replay func(T)) *Journal[T]
 
 // Append writes a record. It is not durable before the next Sync.
 func (j *Journal[T]) Append(record T) {
+	if j.steps != nil {
+		j.steps.failIf("write", j.steps.step.WriteError)
+	}
 	line := encodeLine(record)
 	if j.steps == nil || j.steps.disk == realDisk {
 		Must(j.file.Write(line))
@@ -53,6 +56,9 @@ func (j *Journal[T]) Append(record T) {
 // Sync makes all records durable. If the node declares the feature "late-sync", it may only start
 // the sync; continue in WhenSynced.
 func (j *Journal[T]) Sync() {
+	if j.steps != nil {
+		j.steps.failIf("fsync", j.steps.step.SyncError)
+	}
 	data := j.unsynced
 	j.unsynced = nil
 	complete := func() {

@@ -3,6 +3,7 @@ package whitewater
 import (
 	"bufio"
 	"os"
+	"syscall"
 	"time"
 )
 
@@ -18,6 +19,9 @@ type step struct {
 	Deliver   []envelope    `json:"deliver"`
 	Synced    uint64        `json:"synced"`
 	HaltAfter *int          `json:"halt_after"`
+	// With the feature "disk-errors", the errors of the step's writes and syncs.
+	WriteError syscall.Errno `json:"write_error"`
+	SyncError  syscall.Errno `json:"sync_error"`
 }
 
 // stepper prints and counts the effects of the current step, and tracks late syncs.
@@ -69,6 +73,15 @@ func (s *stepper) effect(effect any) {
 	Must(s.out.Write(encodeLine(effect)))
 	s.effects++
 	s.haltIfDue()
+}
+
+// failIf reports an injected disk error, and ends the process as a real one would.
+func (s *stepper) failIf(operation string, errno syscall.Errno) {
+	if errno != 0 {
+		s.effect(Fields{"disk_error": Fields{}})
+		Check(s.out.Flush())
+		Check(os.NewSyscallError(operation, errno))
+	}
 }
 
 // haltIfDue blocks at a crash point until the process is killed.

@@ -33,6 +33,8 @@ pub enum Effect<'a> {
     /// All earlier writes are durable. With [`crate::launch::Disk::LateSync`], the sync has only
     /// started, and a later step completes it.
     Fsync,
+    /// A write or a sync has failed, as the step asked.
+    DiskError,
     /// The entry at this index was applied.
     Apply {
         /// Its index in the log.
@@ -106,6 +108,8 @@ struct AnyLine<'a> {
     #[serde(default)]
     fsync: Option<IgnoredAny>,
     #[serde(default)]
+    disk_error: Option<IgnoredAny>,
+    #[serde(default)]
     apply: Option<ApplyBody>,
     #[serde(default)]
     idle: Option<Idle>,
@@ -155,6 +159,8 @@ fn read_line(text: &str) -> Option<AnswerLine<'_>> {
         Effect::Write { bytes }
     } else if line.fsync.is_some() {
         Effect::Fsync
+    } else if line.disk_error.is_some() {
+        Effect::DiskError
     } else if let Some(ApplyBody { index }) = line.apply {
         Effect::Apply { index }
     } else {

@@ -10,7 +10,7 @@ use nix::sys::time::TimeValLike;
 use nix::unistd::Pid;
 use protocol::NodeId;
 use protocol::launch::NodeConfig;
-use protocol::lockstep::{Answer, AnswerLine, Breach, Effect, push_step};
+use protocol::lockstep::{Answer, AnswerLine, Breach, Effect, StepFaults, push_step};
 use serde_json::json;
 
 /// A running node; killed when dropped.
@@ -61,7 +61,8 @@ impl Process {
         self.line.clear();
         let envelopes = deliver.iter().map(|text| text.as_bytes());
         let synced = self.synced.take();
-        push_step(&mut self.line, self.step, now_ns, envelopes, synced, halt_after);
+        let faults = StepFaults { halt_after, ..StepFaults::default() };
+        push_step(&mut self.line, self.step, now_ns, envelopes, synced, faults);
         let mut answer = Answer::to(self.step, now_ns, halt_after);
         self.step += 1;
         self.input.as_mut().unwrap().write_all(&self.line).expect("the node reads");
@@ -97,7 +98,7 @@ impl Process {
                 }
                 Effect::Write { .. } => "write",
                 Effect::Fsync => "fsync",
-                Effect::Apply { .. } | Effect::Other => "other",
+                Effect::Apply { .. } | Effect::DiskError | Effect::Other => "other",
             });
         }
         Ok(output)
@@ -106,7 +107,7 @@ impl Process {
     /// Sends an empty step without reading its output.
     pub fn send(&mut self, now_ns: u64) {
         self.line.clear();
-        push_step(&mut self.line, self.step, now_ns, [], None, None);
+        push_step(&mut self.line, self.step, now_ns, [], None, StepFaults::default());
         self.input.as_mut().unwrap().write_all(&self.line).expect("the node reads");
     }
 

@@ -10,8 +10,8 @@ use workloads::random::Draw;
 use crate::nemesis::targets::{choose, is_awake, majority, names};
 use crate::nemesis::{Assumption, FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
 
-const WRITE_ERROR: &str = "disk-write-error";
-const SYNC_ERROR: &str = "disk-sync-error";
+pub const WRITE_ERROR: &str = "disk-write-error";
+pub const SYNC_ERROR: &str = "disk-sync-error";
 const SHORT_WRITE: &str = "disk-short-write";
 
 /// A promise to survive power loss includes stalls up to this length.
@@ -22,7 +22,7 @@ pub const DISK_STALL: FaultKind = FaultKind {
     group: Some(Group::Disk),
     summary: "writes and syncs block, while the network works",
     assumes: Some(Assumption::Listed),
-    needs: Some(Need::DiskErrors),
+    needs: Some(Need::DiskStalls),
     plan: |view, draw| plan(DiskEffect::Stall, view, draw),
     hooks: Hooks::NONE,
 };
@@ -31,12 +31,14 @@ pub const KINDS: &[&FaultKind] = &[
     &FaultKind {
         name: WRITE_ERROR,
         summary: "writes fail with EIO or ENOSPC",
+        needs: Some(Need::DiskErrors),
         plan: |view, draw| plan(DiskEffect::WriteError(errno(draw)), view, draw),
         ..DISK_STALL
     },
     &FaultKind {
         name: SYNC_ERROR,
         summary: "syncs fail with EIO or ENOSPC, and may drop the dirty pages",
+        needs: Some(Need::DiskErrors),
         plan: |view, draw| {
             let effect =
                 DiskEffect::SyncError { errno: errno(draw), drop_dirty: draw.chance(0.75) };
@@ -47,6 +49,7 @@ pub const KINDS: &[&FaultKind] = &[
     &FaultKind {
         name: SHORT_WRITE,
         summary: "writes transfer fewer bytes than requested",
+        needs: Some(Need::ShortWrites),
         plan: |view, draw| plan(DiskEffect::ShortWrite, view, draw),
         ..DISK_STALL
     },

@@ -36,7 +36,8 @@ impl Terms {
 
     /// The nodes that must make progress under these faults, if any.
     pub fn majority(&self, impact: &Impact, nodes: usize) -> Option<NodeSet> {
-        let is_covered = self.partial_partitions || !impact.is_partial();
+        let is_covered = (self.partial_partitions || !impact.is_partial())
+            && (self.disk_stalls || !impact.blocks_disk);
         let members = nodes.saturating_sub(self.twins);
         let core = self.core(impact, majority(members).max(members.saturating_sub(self.tolerates)));
         (is_covered && impact.excuse == Excuse::None && core != 0).then_some(core)
@@ -103,7 +104,7 @@ mod tests {
     #[test]
     fn progress_is_demanded_only_under_tolerated_stable_faults() {
         let ids = ["n1", "n2", "n3", "n4", "n5"].map(NodeId::new);
-        // The size of the majority without and with `partial_partitions`.
+        // The size of the majority without and with the promises.
         for (name, is_tolerated, sizes) in [
             ("kill-minority", true, [3, 3]),
             ("pause-majority", false, [0, 0]),
@@ -111,6 +112,7 @@ mod tests {
             ("partition-one-way", true, [0, 4]),
             ("partition-bridge", true, [0, 5]),
             ("partition-ring", true, [0, 5]),
+            ("disk-stall", true, [0, 4]),
             ("partition-flap", true, [0, 0]),
             ("delay-zones", true, [0, 0]),
             ("adversary", true, [0, 0]),
@@ -122,6 +124,7 @@ mod tests {
                 let terms = Terms {
                     tolerates: 2,
                     partial_partitions,
+                    disk_stalls: partial_partitions,
                     outage_limit: results::Span(SHORTEST),
                     byzantine: 0,
                     twins: 0,

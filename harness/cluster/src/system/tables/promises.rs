@@ -43,6 +43,12 @@ pub struct Promises {
     /// Whether a majority makes progress under partial and one-way partitions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partial_partitions: Option<Conditional>,
+    /// Whether a node that survives a passing disk error serves again without a restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_errors: Option<Conditional>,
+    /// Whether a majority makes progress while the disk of another node blocks, also of the leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_stalls: Option<Conditional>,
     /// Whether a cluster with a stable leader answers each request, at least with an error.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replies: Option<Conditional>,
@@ -74,6 +80,11 @@ pub enum Conditional {
 }
 
 impl Conditional {
+    /// Whether a promise is made, at least with some options.
+    pub fn may_hold(promise: &Option<Conditional>) -> bool {
+        !matches!(promise, None | Some(Conditional::Fixed(false)))
+    }
+
     /// Whether the promise holds for nodes with these options.
     pub fn holds_with(&self, options: &Values) -> bool {
         match self {
@@ -102,14 +113,15 @@ impl System {
             return Err("`promises.power_loss` needs `model.durable`".into());
         }
 
-        let Promises { power_loss, partial_partitions, replies, admin_requests, pauses, .. } =
-            &self.promises;
+        let promises = &self.promises;
         for (key, promise) in [
-            ("power_loss", power_loss),
-            ("partial_partitions", partial_partitions),
-            ("replies", replies),
-            ("admin_requests", admin_requests),
-            ("pauses", pauses),
+            ("power_loss", &promises.power_loss),
+            ("partial_partitions", &promises.partial_partitions),
+            ("disk_errors", &promises.disk_errors),
+            ("disk_stalls", &promises.disk_stalls),
+            ("replies", &promises.replies),
+            ("admin_requests", &promises.admin_requests),
+            ("pauses", &promises.pauses),
         ] {
             if let Some(Conditional::With(values)) = promise {
                 let checked = Options::of(self, None).check(values);
@@ -158,6 +170,14 @@ impl Promises {
         self.partial_partitions.as_ref().is_some_and(|promise| promise.holds_with(options))
     }
 
+    pub fn recovers_from_disk_errors(&self, options: &Values) -> bool {
+        self.disk_errors.as_ref().is_some_and(|promise| promise.holds_with(options))
+    }
+
+    pub fn serves_in_disk_stalls(&self, options: &Values) -> bool {
+        self.disk_stalls.as_ref().is_some_and(|promise| promise.holds_with(options))
+    }
+
     pub fn answers_each_request(&self, options: &Values) -> bool {
         self.replies.as_ref().is_some_and(|promise| promise.holds_with(options))
     }
@@ -180,7 +200,7 @@ impl Promises {
 
     /// Whether it survives power loss with some options.
     pub fn may_survive_power_loss(&self) -> bool {
-        !matches!(self.power_loss, None | Some(Conditional::Fixed(false)))
+        Conditional::may_hold(&self.power_loss)
     }
 
     /// The isolation level that transactions are judged by.

@@ -134,6 +134,7 @@ mod tests {
             let terms = Terms {
                 tolerates,
                 partial_partitions: false,
+                disk_stalls: false,
                 outage_limit,
                 byzantine: 0,
                 twins: 0,

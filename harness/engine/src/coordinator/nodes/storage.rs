@@ -10,24 +10,48 @@ use cluster::host::guardian::NodeSignal;
 use cluster::net::FaultId;
 use protocol::NodeId;
 
-use super::super::event::{Action, DiskHit, Report};
+use super::super::event::{Action, DiskHit, Nanos, Report};
 use super::{Node, Nodes, highest_commit};
 
 /// The maximum number of restarts after a corruption. A node that exits again stays down.
 const RESTARTS_MAX: u32 = 2;
+/// A node that answers for this long after the heal has survived a disk error, so that the error
+/// explains no later exit. An orderly shutdown takes less.
+const SURVIVAL: Nanos = 2_000_000_000;
 
 /// The storage faults that a node is exposed to.
 #[derive(Default)]
 pub(super) struct Exposure {
     /// The active disk faults that hit the latest incarnation; `true` if the hit was an I/O error.
     hits: BTreeMap<FaultId, bool>,
-    /// The disk fault whose heal caused the latest incarnation to be killed (see `heal_disk`).
+    /// The healed fault that gave the latest incarnation an I/O error, until it has survived that.
     healed: Option<FaultId>,
+    /// Since when it has answered each health check after that heal.
+    answers_since: Option<Nanos>,
+    /// Whether the system promises that it then serves again without a restart.
+    recovers: bool,
     /// The latest fault that damaged a corrupt node, and the number of exits since then.
     pub(super) corruption: Option<(FaultId, u32)>,
 }
 
 impl Nodes {
+    /// Says whether the system promises to recover from disk errors without a restart.
+    pub fn with_disk_recovery(mut self, is_promised: bool) -> Self {
+        self.nodes.iter_mut().for_each(|node| node.exposure.recovers = is_promised);
+        self
+    }
+
+    /// Notes after a health check whether a node has survived a disk error.
+    pub fn note_survival(&mut self, id: &NodeId, now: Nanos) {
+        let Some(node) = self.get_mut(id).filter(|it| it.exposure.recovers) else { return };
+        let Exposure { healed, answers_since, .. } = &mut node.exposure;
+        if healed.is_none() || node.report == Report::Silent {
+            *answers_since = None;
+        } else if now - *answers_since.get_or_insert(now) >= SURVIVAL {
+            *healed = None;
+        }
+    }
+
     /// The targets that fit into the minority that may lose durable data. Byzantine members count
     /// as part of that minority.
     pub fn corruptible(&self, targets: &[NodeId]) -> Vec<NodeId> {
@@ -88,7 +112,7 @@ impl Nodes {
         out: &mut Vec<Action>,
     ) -> Option<FaultId> {
         let node = self.get_mut(id)?;
-        let Exposure { hits, healed, corruption } = &mut node.exposure;
+        let Exposure { hits, healed, corruption, .. } = &mut node.exposure;
         if let Some(fault) = hits.keys().next().copied().or(*healed) {
             node.held_down_by.extend(hits.keys());
             out.push(Action::Excuse { node: id.clone(), incarnation });
@@ -112,11 +136,11 @@ impl Node {
     }
 
     /// Heals a disk fault. A node that got an I/O error from it may have stopped serving, and is
-    /// therefore restarted.
+    /// therefore restarted, unless the system promises that it recovers.
     pub(super) fn heal_disk(&mut self, fault: FaultId, out: &mut Vec<Action>) {
         if self.exposure.hits.remove(&fault) == Some(true) {
-            self.exposure.healed = Some(fault);
-            if !self.signals.is_terminating {
+            (self.exposure.healed, self.exposure.answers_since) = (Some(fault), None);
+            if !self.signals.is_terminating && !self.exposure.recovers {
                 self.signal(NodeSignal::Kill, out);
             }
         }
@@ -156,6 +180,26 @@ mod tests {
         assert_eq!(nodes.release(fault, out).1.len(), 1);
         nodes.exited(&node, 1);
         assert_eq!(nodes.stopped_by_storage(&node, 1, out), None);
+    }
+
+    #[test]
+    fn a_node_that_promises_to_recover_keeps_running_and_then_has_no_excuse() {
+        let (nodes, [node, ..]) = cluster();
+        let mut nodes = nodes.with_disk_recovery(true);
+        nodes.nodes[0].process = super::super::Process::Running;
+        let (fault, file) = (FaultId(1), String::new());
+        let hit = DiskHit { node: node.clone(), incarnation: 0, fault, file, is_error: true };
+        nodes.disk_hit(&hit, &mut Vec::new());
+
+        let mut actions = Vec::new();
+        nodes.release(fault, &mut actions);
+        assert!(actions.is_empty());
+
+        nodes.polled(&node, 0, &Report::NoStatus { serves: true });
+        for (now, is_excused) in [(0, true), (SURVIVAL - 1, true), (SURVIVAL, false)] {
+            nodes.note_survival(&node, now);
+            assert_eq!(nodes.has_storage_fault(&node), is_excused);
+        }
     }
 
     #[test]

@@ -59,16 +59,12 @@ pub(super) trait Driver {
     fn inspect(&mut self, at: usize, request: Request);
     /// Stops the inspected node, if the requested moment has come.
     fn freeze(&mut self) -> Result<Option<Stopped>, String>;
-
-    fn fail_disk(&mut self, node: &NodeId, _: FaultId, _: tracer::DiskFault) {
-        self.sim().records.fail(format!("this backend cannot make the disk of {node} fail"));
-    }
+    fn fail_disk(&mut self, node: &NodeId, id: FaultId, fault: tracer::DiskFault);
+    fn heal_disks(&mut self, id: FaultId);
 
     fn request(&mut self, node: &NodeId, _: &supervisor::Request) {
         self.sim().records.fail(format!("this backend cannot act on single processes of {node}"));
     }
-
-    fn heal_disks(&mut self, _: FaultId) {}
 
     fn begin_workload(&mut self) {}
 

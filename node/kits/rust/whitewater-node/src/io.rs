@@ -33,6 +33,9 @@ pub struct Io {
     syncs_completed: u64,
     /// The number of effects before the crash point of this lockstep step.
     effects_left: Option<u64>,
+    /// The `errno` with which the writes and the syncs of this lockstep step fail.
+    pub(crate) write_error: Option<i64>,
+    pub(crate) sync_error: Option<i64>,
 }
 
 impl Io {
@@ -49,6 +52,8 @@ impl Io {
             syncing: VecDeque::new(),
             syncs_completed: 0,
             effects_left: None,
+            write_error: None,
+            sync_error: None,
         };
         (io, records)
     }
@@ -114,7 +119,9 @@ impl Io {
     }
 
     /// Appends a record to the journal. Until it is synced, a crash keeps all of it or none.
+    /// A disk error, here or in a sync, ends the process.
     pub fn write(&mut self, record: &Json) {
+        self.fail_if(self.write_error, "write the journal");
         let line = journal::encode(record);
         match self.launch.disk {
             Disk::Real => self.journal.write_encoded(&line),
@@ -128,6 +135,7 @@ impl Io {
     /// Makes all earlier records durable. Nodes with the feature `late-sync` use `start_sync`.
     pub fn sync(&mut self) {
         assert!(self.launch.disk != Disk::LateSync, "with the feature late-sync, use start_sync");
+        self.fail_if(self.sync_error, "sync the journal");
         self.journal.write_encoded(&take(&mut self.unsynced));
         self.journal.sync();
         self.disk_effect(json!({"fsync": {}}));
@@ -137,6 +145,7 @@ impl Io {
     /// [`crate::Node::synced`]. Only in lockstep with the feature `late-sync` does the node handle
     /// other events before the sync completes.
     pub fn start_sync(&mut self) -> u64 {
+        self.fail_if(self.sync_error, "sync the journal");
         match self.launch.disk {
             Disk::LateSync => self.disk_effect(json!({"fsync": {}})),
             Disk::Real | Disk::ForgetUnsynced => self.sync(),
@@ -176,6 +185,14 @@ impl Io {
         if effects == Some(0) {
             io::copy(&mut io::stdin(), &mut io::sink()).or_exit("read standard input");
             std::process::exit(0);
+        }
+    }
+
+    /// Reports an injected disk error, and ends the process as a real one would.
+    fn fail_if(&mut self, errno: Option<i64>, action: &str) {
+        if let Some(errno) = errno {
+            self.effect(&json!({"disk_error": {}}));
+            Err::<(), _>(io::Error::from_raw_os_error(errno as i32)).or_exit(action);
         }
     }
 

@@ -16,7 +16,8 @@ const MAX_QUEUED: usize = 1024;
 
 /// A deterministic state machine that does all its I/O through [`Io`].
 pub trait Node {
-    /// Any of `status`, `leader-hint`, `trace`, `transfer`, `membership`, `lie` and `late-sync`.
+    /// Any of `status`, `leader-hint`, `trace`, `transfer`, `membership`, `lie`, `late-sync` and
+    /// `disk-errors`.
     /// The library adds `hello`, `halt` and `forgetful-disk`.
     const FEATURES: &[&str];
 
@@ -74,6 +75,8 @@ fn lockstep<N: Node>() {
     for mut step in steps {
         io.now = Duration::from_nanos(step["now_ns"].as_u64().expect("a step has now_ns"));
         io.halt_after(step["halt_after"].as_u64());
+        io.write_error = step["write_error"].as_i64();
+        io.sync_error = step["sync_error"].as_i64();
         let node = node.get_or_insert_with(|| N::start(&mut io, std::mem::take(&mut records)));
         complete_syncs(node, &mut io, step["synced"].as_u64().unwrap_or(0));
         for envelope in step["deliver"].as_array_mut().into_iter().flatten() {

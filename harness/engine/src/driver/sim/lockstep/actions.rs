@@ -130,6 +130,20 @@ impl Driver for Lockstep {
         }
     }
 
+    fn fail_disk(&mut self, node: &NodeId, id: FaultId, fault: tracer::DiskFault) {
+        let Some(at) = self.sim.index(node) else { return };
+        self.sim.mark_output(node, self.nodes[at].incarnation);
+        self.nodes[at].disk_faults.add(id, fault);
+    }
+
+    fn heal_disks(&mut self, id: FaultId) {
+        for node in &mut self.nodes {
+            if node.disk_faults.heal(id) {
+                node.not_before = node.not_before.max(self.sim.now);
+            }
+        }
+    }
+
     fn begin_try(&mut self, client: ClientIndex, node: &NodeId, msg_id: u64, asked: AnyRequest) {
         let Some(at) = self.sim.index(node) else { return };
         let envelope = Envelope {

@@ -19,7 +19,7 @@ use serde_json::{Map, Value as Json};
 use super::limits;
 use super::machine::{Lockstep, Timer};
 use super::node::{Addressee, Delivery, Message, Step, StepEffect, StepEnd};
-use crate::coordinator::event::{BreachKind, ClientIndex, Event, Nanos, Report};
+use crate::coordinator::event::{BreachKind, ClientIndex, DiskHit, Event, Nanos, Report};
 use crate::driver::record::digest::Part;
 use crate::driver::sim::event_loop::Driver;
 use crate::driver::sim::health::Poll;
@@ -47,6 +47,9 @@ impl Lockstep {
             }
             return;
         }
+
+        // An effect of the step may heal the fault, which must still explain the node's exit.
+        self.report_disk_hits(at, &step);
 
         let incarnation = self.nodes[at].incarnation;
         if self.records_whole_steps() {
@@ -98,6 +101,23 @@ impl Lockstep {
         }
 
         self.end_step(at, &step, end);
+    }
+
+    fn report_disk_hits(&mut self, at: usize, step: &Step) {
+        let node = &mut self.nodes[at];
+        let (id, incarnation) = (&node.id, node.incarnation);
+        let hit = |(fault, is_error)| DiskHit {
+            node: id.clone(),
+            incarnation,
+            fault,
+            file: String::new(),
+            is_error,
+        };
+        let hits = node.disk_faults.count(&step.effects, incarnation);
+        let hits = Vec::from_iter(hits.into_iter().map(hit));
+        if !hits.is_empty() {
+            self.dispatch(Event::DiskHits(hits));
+        }
     }
 
     /// Whether a trigger has killed the node or ended the run, which discards the rest of its step.
@@ -214,7 +234,7 @@ impl Lockstep {
                 }
                 Ok(())
             }
-            StepEffect::Other => Ok(()),
+            StepEffect::Write | StepEffect::DiskError | StepEffect::Other => Ok(()),
 
             StepEffect::Trace(range) => {
                 if !self.records_whole_steps() {

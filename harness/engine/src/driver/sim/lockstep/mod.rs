@@ -22,6 +22,7 @@
 mod actions;
 mod clock;
 mod disk;
+mod disk_faults;
 mod effects;
 mod end;
 mod inspect;

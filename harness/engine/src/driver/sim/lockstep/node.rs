@@ -14,11 +14,14 @@ use std::time::{Duration, Instant};
 use cluster::host::guardian::Exited;
 use cluster::net::{Endpoint, Payload};
 use protocol::NodeId;
-use protocol::lockstep::{ANSWER_BYTES_MAX, Answer, AnswerLine, Breach, Effect, Idle, push_step};
+use protocol::lockstep::{
+    ANSWER_BYTES_MAX, Answer, AnswerLine, Breach, Effect, Idle, StepFaults, push_step,
+};
 use rustc_hash::FxHashMap;
 
 use super::clock::NodeClock;
 use super::disk::Syncs;
+use super::disk_faults::DiskFaults;
 use super::limits;
 use super::pipe::{Filled, Pipe};
 use crate::coordinator::event::{ClientIndex, HaltPoint, Nanos};
@@ -83,6 +86,7 @@ pub(super) struct Node {
     pub(super) wake: Option<Nanos>,
     /// Pending syncs.
     pub(super) syncs: Syncs,
+    pub(super) disk_faults: DiskFaults,
     /// Syncs requested over all incarnations.
     pub(super) syncs_asked: u64,
     /// Wall-clock time spent on I/O on its pipes.
@@ -197,6 +201,8 @@ pub(super) enum StepEffect {
     Trace(Range<usize>),
     /// A sync request or completion, depending on the disk model.
     Sync,
+    Write,
+    DiskError,
     /// An effect that only counts towards `halt_after`.
     Other,
 }
@@ -255,6 +261,7 @@ impl Node {
             next_step: 0,
             wake: None,
             syncs: Syncs::default(),
+            disk_faults: DiskFaults::default(),
             syncs_asked: 0,
             in_pipes: Duration::ZERO,
             init: None,
@@ -333,7 +340,7 @@ impl Node {
         let (_, patience) = self.health_checks();
         let ask = self.health.pending.is_none().then(|| self.next_poll.saturating_add(patience));
         let crash_point = self.crash_point.map(|crash_point| crash_point.deadline);
-        let synced = self.syncs.next();
+        let synced = self.syncs.next().filter(|_| !self.disk_faults.blocks(self.incarnation));
         let earliest = [arrival, self.wake, synced, ask, crash_point].into_iter().flatten().min();
         earliest.map(|at| at.max(self.not_before))
     }
@@ -398,7 +405,8 @@ impl Node {
             return;
         };
 
-        let synced = self.syncs.done(at).filter(|_| init.is_none());
+        let is_blocked = self.disk_faults.blocks(self.incarnation);
+        let synced = if is_blocked { None } else { self.syncs.done(at) }.filter(|_| init.is_none());
         step.has_synced = synced.is_some();
         let has_work = init.is_some()
             || is_woken
@@ -418,7 +426,8 @@ impl Node {
             let deliver = init.as_deref().into_iter();
             let deliver = deliver.chain(step.delivered.iter().map(|message| &*message.text));
             let deliver = deliver.chain(question);
-            push_step(pipe.line(), step.number, own_now, deliver, synced, halt_after);
+            let faults = StepFaults { halt_after, ..self.disk_faults.errors() };
+            push_step(pipe.line(), step.number, own_now, deliver, synced, faults);
             let began = Instant::now();
             pipe.send();
             self.in_pipes += began.elapsed();
@@ -536,7 +545,9 @@ fn note(
         }
         Effect::Trace(event) => StepEffect::Trace(part(event)),
         Effect::Fsync => StepEffect::Sync,
-        Effect::Write { .. } | Effect::Apply { .. } | Effect::Other => StepEffect::Other,
+        Effect::Write { .. } => StepEffect::Write,
+        Effect::DiskError => StepEffect::DiskError,
+        Effect::Apply { .. } | Effect::Other => StepEffect::Other,
     })
 }
 

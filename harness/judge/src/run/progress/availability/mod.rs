@@ -185,7 +185,8 @@ fn outages(
         let nodes = if is_served { last } else { first | last };
         let at = windows.partition_point(|window| window.to < line.time);
         let counts = windows.get(at).is_some_and(|window| {
-            window.from <= line.time && (window.is_partial || nodes & window.majority != 0)
+            let counts_any_node = window.is_partial || window.blocks_disk;
+            window.from <= line.time && (counts_any_node || nodes & window.majority != 0)
         });
 
         for (class, (_, types)) in CLASSES.iter().enumerate() {

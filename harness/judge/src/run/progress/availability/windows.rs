@@ -17,6 +17,8 @@ pub struct Window<'a> {
     pub majority: NodeSet,
     /// Whether the partition is partial, in which case the leader may be outside the majority.
     pub is_partial: bool,
+    /// Whether a disk blocks. Its node may still serve, as a leader that commits on its followers.
+    pub blocks_disk: bool,
     /// The members of the majority that an earlier fault affected, each with the time at which it
     /// returned.
     pub returned: Vec<(usize, Nanos)>,
@@ -64,6 +66,7 @@ pub fn of<'a>(
                 faults: active.values().map(|(event, _)| *event).collect(),
                 majority,
                 is_partial,
+                blocks_disk: impact.blocks_disk,
                 lagging: None,
                 returned: members(majority).filter_map(|at| Some((at, returned[at]?))).collect(),
             });
@@ -145,6 +148,7 @@ mod tests {
         let terms = Terms {
             tolerates: 1,
             partial_partitions: false,
+            disk_stalls: false,
             outage_limit: "1s".parse().unwrap(),
             byzantine: 0,
             twins: 0,
