@@ -217,6 +217,11 @@ impl Cluster {
         self.led.contains_key(&term)
     }
 
+    /// A node that led this term.
+    pub fn leader_of(&self, term: u64) -> Option<NodeIndex> {
+        self.led.get(&term).copied()
+    }
+
     /// Whether a printed vote for this candidate may never have been granted. Some libraries store
     /// the winner of a term as their vote once they hear from it.
     pub(crate) fn may_be_adopted(&self, term: u64, candidate: NodeIndex) -> bool {

@@ -2,7 +2,7 @@
 //!
 //! 1. A candidate's term is durable before it asks for votes. The breach shows if it gets a vote,
 //!    and then wins or restarts without that term.
-//! 2. A recovered vote is for a node that campaigned in that term.
+//! 2. A restart does not move the last vote to a later term, in which its candidate never campaigned.
 //! 3. A candidate's configuration overlaps the latest one in its log.
 //!
 //! Allowed: a sole voter needs no other vote, and so may lead before its term is durable. If a node
@@ -35,6 +35,8 @@ pub(super) struct Campaigns {
     /// The first vote that another node granted to each.
     votes: BTreeMap<Candidacy, Place>,
     nodes: BTreeMap<NodeIndex, Incarnation>,
+    /// Each node's last durable vote.
+    stored_votes: BTreeMap<NodeIndex, Candidacy>,
     volatile: Vec<VolatileCampaign>,
     recovered: Vec<RecoveredVote>,
     outdated: Vec<OutdatedCampaign>,
@@ -61,7 +63,7 @@ struct VolatileCampaign {
     durable_term: u64,
 }
 
-/// A vote for another node that a restart found, and that the node had not traced.
+/// A vote for another node that a restart found in a later term than the one that it was cast in.
 #[derive(Debug)]
 struct RecoveredVote {
     candidacy: Candidacy,
@@ -97,10 +99,17 @@ impl Campaigns {
         match &event.kind {
             TraceKind::Start(start) => {
                 self.note_volatile(place, term, cluster);
-                self.note_recovered(start, (term, place), cluster);
+                // A gap or a new disk may hide the event of this vote.
+                let is_known = cluster.nodes.get(node).is_some_and(|it| it.hard.is_some());
+                let repeated = self.note_stored(start.vote.as_ref(), traced);
+                if let Some(candidacy) = repeated.filter(|(_, to)| is_known && *to != node) {
+                    self.recovered.push(RecoveredVote { candidacy, place });
+                }
+
                 let configured_to = start.snap_idx;
                 self.nodes.insert(node, Incarnation { campaign: None, configured_to });
             }
+            TraceKind::HardState(hard) => _ = self.note_stored(hard.vote.as_ref(), traced),
             TraceKind::Step(step) if step.role == "candidate" => {
                 self.nodes.entry(node).or_default().campaign = Some((term, place));
                 self.outdated.extend(self.outdated_campaign(term, place, cluster));
@@ -144,15 +153,12 @@ impl Campaigns {
         }
     }
 
-    fn note_recovered(&mut self, start: &Start, (term, place): (u64, Place), cluster: &Cluster) {
-        let Some(hard) = cluster.nodes.get(place.node()).and_then(|it| it.hard.as_ref()) else {
-            return;
-        };
-        let is_new = (hard.term, &hard.vote) != (term, &start.vote);
-        let candidate = start.vote.as_ref().and_then(|it| cluster.names.find(it));
-        if let Some(candidate) = candidate.filter(|it| is_new && *it != place.node()) {
-            self.recovered.push(RecoveredVote { candidacy: (term, candidate), place });
-        }
+    /// Records a durable vote. Returns it if it repeats the node's vote of an earlier term.
+    fn note_stored(&mut self, vote: Option<&NodeId>, traced: Traced<'_>) -> Option<Candidacy> {
+        let Traced { node, event, cluster } = traced;
+        let (term, candidate) = (event.head.term, cluster.names.find(vote?)?);
+        let (last_term, last_candidate) = self.stored_votes.insert(node, (term, candidate))?;
+        (last_term < term && last_candidate == candidate).then_some((term, candidate))
     }
 
     fn outdated_campaign(

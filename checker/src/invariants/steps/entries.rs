@@ -2,13 +2,14 @@
 //!
 //! 1. Terms never fall along a log.
 //! 2. A request has no entry of a later term than its own. Without `request_term`, the breach shows
-//!    only if the follower commits before it enters the entry's term.
+//!    only if the leader of the follower's term makes it commit before it enters the entry's term.
 //! 3. A follower removes an entry only at a conflict, and so never one of its current term.
 //!
-//! Allowed: a follower may store entries before their term, and may remove entries and append them
-//! again in one step. After a crash, a log that a snapshot replaces may remain whole until the node discards it.
-//! State lines do not show the term of a request, and `durable_before_sent` judges their truncations,
-//! so only rule 1 applies to them.
+//! Allowed: a follower may truncate and store entries before their term, and may remove entries and
+//! append them again in one step. A former leader may remove entries of its own term. After a crash,
+//! a log that a snapshot replaces may remain whole until the node discards it. State lines do not
+//! show the term of a request, and `durable_before_sent` judges their truncations, so only rule 1
+//! applies to them.
 //!
 //! Cost: O(1) per entry, and constant memory per node.
 
@@ -30,9 +31,17 @@ const PENDING_MAX: usize = 64;
 #[derive(Debug, Default)]
 pub(super) struct Entries {
     nodes: BTreeMap<NodeIndex, Incarnation>,
-    /// The steps that involve an entry of a later term than the node's, each with that term. They
-    /// count if some node led it. Otherwise the event has the wrong term.
-    pending: BTreeMap<Place, (u64, WrongStep)>,
+    pending: BTreeMap<Place, Pending>,
+}
+
+/// A step that involves an entry of a later term than the node's.
+#[derive(Debug)]
+struct Pending {
+    step: WrongStep,
+    /// The step counts if some node led this term. Otherwise the event has the wrong term.
+    entry_term: u64,
+    /// The request's presumed term, and its sender, which must have led that term.
+    request: Option<(u64, NodeIndex)>,
 }
 
 #[derive(Debug, Default)]
@@ -43,6 +52,8 @@ struct Incarnation {
     ahead: Option<Step>,
     /// A `trunc` that removed a durable entry of the node's term, while its step may go on.
     removed: Option<Step>,
+    /// The last term that the node led.
+    led: Option<u64>,
 }
 
 /// An event, the node's term, and the entry that it concerns.
@@ -71,6 +82,8 @@ impl Entries {
             return *own = Incarnation::default();
         };
         let shows_requests = !cluster.supply.is_observed() && !cluster.has_several_leaders;
+        // The node may have truncated for the leader of a later term, before it entered that term.
+        own.removed.take_if(|it| it.term < term || own.ahead.is_some());
 
         match &event.kind {
             TraceKind::Append(append) => {
@@ -82,23 +95,22 @@ impl Entries {
 
                 let installed = own.installed.take().filter(|_| previous == log.base().idx);
                 match falling_term(entries, before, (place, term), installed, cluster) {
-                    Some((higher, step)) if higher <= term => found.add(step, cluster),
-                    step => self.pending.extend(step.map(|it| (place, it))),
+                    Some(fall) if fall.entry_term <= term => found.add(fall.step, cluster),
+                    fall => self.pending.extend(fall.map(|it| (place, it))),
                 }
 
                 let term = append.request_term.unwrap_or(term);
                 let ahead = append.ents.last().filter(|it| it.1 > term && shows_requests);
                 own.ahead = ahead.map(|it| Step { place, term, idx: it.0, entry_term: it.1 });
                 if let Some(ahead) = own.ahead.take_if(|_| append.request_term.is_some()) {
-                    self.pending
-                        .insert(place, (ahead.entry_term, later_term(ahead, None, cluster)));
+                    self.pending.insert(place, later_term(ahead, None, cluster));
                 }
             }
             TraceKind::Snap(snap) if snap.op == "install" => own.installed = Some((place, term)),
             TraceKind::Trunc(trunc) => {
                 let idx = log.durable_to();
                 let is_current = term_at(log, idx, cluster) == Some(term);
-                let is_follower = cluster.nodes[node].leading.is_none();
+                let is_follower = own.led != Some(term);
                 if (1..=idx).contains(&trunc.from_idx)
                     && is_current
                     && is_follower
@@ -106,6 +118,10 @@ impl Entries {
                 {
                     own.removed.get_or_insert(Step { place, term, idx, entry_term: term });
                 }
+            }
+            // The `install` of the snapshot that replaces the entries may follow its commit.
+            TraceKind::Commit(commit) if own.removed.is_some_and(|it| it.idx <= commit.idx) => {
+                own.removed = None;
             }
             // These begin another step, so the log is what the last one has left.
             TraceKind::Commit(_)
@@ -119,11 +135,15 @@ impl Entries {
             _ => {}
         }
 
+        if let TraceKind::Leader(_) = event.kind {
+            own.led = Some(term);
+        }
         if let TraceKind::Commit(commit) = &event.kind
             && let Some(ahead) = own.ahead.take().filter(|it| it.term == term)
+            && let Some(sender) = cluster.names.find(&commit.src)
         {
             let step = later_term(ahead, Some((place, commit.idx)), cluster);
-            self.pending.insert(place, (ahead.entry_term, step));
+            self.pending.insert(place, Pending { request: Some((term, sender)), ..step });
         }
         if self.pending.len() > PENDING_MAX {
             self.pending.pop_last();
@@ -131,8 +151,13 @@ impl Entries {
     }
 
     pub fn finish(&mut self, cluster: &Cluster, found: &mut Found) {
-        let steps = std::mem::take(&mut self.pending).into_values();
-        steps.filter(|(term, _)| cluster.is_led(*term)).for_each(|it| found.add(it.1, cluster));
+        for Pending { step, entry_term, request } in std::mem::take(&mut self.pending).into_values()
+        {
+            let has_led = |(term, sender)| cluster.leader_of(term) == Some(sender);
+            if cluster.is_led(entry_term) && request.is_none_or(has_led) {
+                found.add(step, cluster);
+            }
+        }
     }
 }
 
@@ -142,14 +167,14 @@ fn term_at(log: &NodeLog, idx: u64, cluster: &Cluster) -> Option<u64> {
 }
 
 /// Rule 1, for entries that follow one of the term `before`, which may end a snapshot that was just
-/// `installed`. Also returns the term from which the log falls.
+/// `installed`.
 fn falling_term(
     entries: &[Entry],
     mut before: u64,
     (place, term): (Place, u64),
     installed: Option<(Place, u64)>,
     cluster: &Cluster,
-) -> Option<(u64, WrongStep)> {
+) -> Option<Pending> {
     let at = entries.iter().position(|it| {
         before = before.max(it.1);
         it.1 < before
@@ -174,11 +199,12 @@ fn falling_term(
     let mut events = Vec::from_iter(snapshot.map(|(place, term)| (place, term, covered)));
     events.push((place, term, format!("holds index {idx} of term {lower}")));
     let rule = (Invariant::LogMatching, anomaly::TERM_FALLS);
-    Some((before, WrongStep { rule, why, events, focus: Focus::idx(idx).and_term(lower) }))
+    let step = WrongStep { rule, why, events, focus: Focus::idx(idx).and_term(lower) };
+    Some(Pending { step, entry_term: before, request: None })
 }
 
 /// Rule 2.
-fn later_term(append: Step, commit: Option<(Place, u64)>, cluster: &Cluster) -> WrongStep {
+fn later_term(append: Step, commit: Option<(Place, u64)>, cluster: &Cluster) -> Pending {
     let Step { place, term, idx, entry_term } = append;
     let why = format!(
         "{} takes an entry of term {entry_term} from a request of term {term}. A request must hold only what its \
@@ -189,7 +215,8 @@ fn later_term(append: Step, commit: Option<(Place, u64)>, cluster: &Cluster) -> 
     let mut events = vec![(place, term, format!("appends index {idx} of term {entry_term}"))];
     events.extend(commit.map(|(place, idx)| (place, term, format!("commits index {idx}"))));
     let rule = (Invariant::CommitSafety, anomaly::LATER_TERM);
-    WrongStep { rule, why, events, focus: Focus::idx(idx).and_term(entry_term) }
+    let step = WrongStep { rule, why, events, focus: Focus::idx(idx).and_term(entry_term) };
+    Pending { step, entry_term, request: None }
 }
 
 /// Rule 3.
