@@ -36,6 +36,7 @@ pub(crate) const VOTE_NOT_GRANTED: Anomaly = Anomaly::named("vote-not-granted");
 pub(crate) const OWN_VOTE_VOLATILE: Anomaly = Anomaly::refined("other", "own vote not persisted");
 pub(crate) const OWN_VOTE_CLEARED: Anomaly = Anomaly::refined("other", "own vote cleared");
 pub(crate) const VOTE_WITHOUT_CANDIDATE: Anomaly = Anomaly::named("vote-without-candidate");
+pub(crate) const UNELECTED_LEADER: Anomaly = Anomaly::named("unelected-leader");
 
 // Leader Append-Only.
 pub(crate) const TRUNCATION: Anomaly = Anomaly::named("truncation");
@@ -51,12 +52,14 @@ pub(crate) const SKIPPED_ENTRY: Anomaly = Anomaly::named("skipped-entry");
 // Leader Completeness.
 pub(crate) const MISSING_ENTRY: Anomaly = Anomaly::named("missing-entry");
 pub(crate) const VOTE_FOR_STALE_LOG: Anomaly = Anomaly::named("vote-for-stale-log");
+pub(crate) const STALE_REQUEST: Anomaly = Anomaly::named("stale-request");
 
 // Commit Safety.
 pub(crate) const TOO_FEW_COUNTED: Anomaly = Anomaly::refined("no-quorum", "too few counted");
 pub(crate) const TOO_FEW_HOLDERS: Anomaly = Anomaly::refined("no-quorum", "too few holders");
 pub(crate) const OLDER_TERM: Anomaly = Anomaly::named("older-term");
 pub(crate) const LATER_TERM: Anomaly = Anomaly::named("later-term");
+pub(crate) const UNCOMMITTED: Anomaly = Anomaly::named("uncommitted");
 
 // Monotonicity.
 pub(crate) const TERM_LOWERED: Anomaly = Anomaly::refined("term", "while running");

@@ -12,6 +12,7 @@
 
 mod campaigns;
 mod entries;
+mod leaders;
 
 use super::anomaly::Anomaly;
 use super::cluster::Cluster;
@@ -24,6 +25,7 @@ use super::violation::{Violation, Violations};
 pub(super) struct Steps {
     campaigns: campaigns::Campaigns,
     entries: entries::Entries,
+    leaders: leaders::Leaders,
     found: Found,
 }
 
@@ -58,12 +60,14 @@ impl Steps {
     pub fn push(&mut self, traced: Traced<'_>) {
         self.campaigns.push(traced);
         self.entries.push(traced, &mut self.found);
+        self.leaders.push(traced);
     }
 
     /// Judges the steps that need the traces of several nodes.
     pub fn finish(&mut self, all: AllTraces<'_>) {
         self.campaigns.finish(all, &mut self.found);
         self.entries.finish(all.cluster, &mut self.found);
+        self.leaders.finish(all, &mut self.found);
     }
 
     pub fn violations(&self, invariant: Invariant, all: AllTraces<'_>) -> Vec<Violation> {

@@ -4,6 +4,8 @@
 //! 2. A request has no entry of a later term than its own. Without `request_term`, the breach shows
 //!    only if the leader of the follower's term makes it commit before it enters the entry's term.
 //! 3. A follower removes an entry only at a conflict, and so never one of its current term.
+//! 4. A follower takes no entries from a request of an earlier term than that of its last vote. This
+//!    rule needs `request_term`.
 //!
 //! Allowed: a follower may truncate and store entries before their term, and may remove entries and
 //! append them again in one step. A former leader may remove entries of its own term. After a crash,
@@ -54,6 +56,8 @@ struct Incarnation {
     removed: Option<Step>,
     /// The last term that the node led.
     led: Option<u64>,
+    /// The last granted vote, and its term.
+    voted: Option<(Place, u64)>,
 }
 
 /// An event, the node's term, and the entry that it concerns.
@@ -99,6 +103,16 @@ impl Entries {
                     fall => self.pending.extend(fall.map(|it| (place, it))),
                 }
 
+                if let Some((request_term, vote)) = append.request_term.zip(own.voted)
+                    && let Some(&Entry(idx, entry_term, ..)) = entries.last()
+                    && term_at(log, idx, cluster) != Some(entry_term)
+                    && shows_requests
+                {
+                    let append = Step { place, term, idx, entry_term };
+                    let step = stale_request(append, request_term, vote, cluster);
+                    step.into_iter().for_each(|it| found.add(it, cluster));
+                }
+
                 let term = append.request_term.unwrap_or(term);
                 let ahead = append.ents.last().filter(|it| it.1 > term && shows_requests);
                 own.ahead = ahead.map(|it| Step { place, term, idx: it.0, entry_term: it.1 });
@@ -135,8 +149,10 @@ impl Entries {
             _ => {}
         }
 
-        if let TraceKind::Leader(_) = event.kind {
-            own.led = Some(term);
+        match &event.kind {
+            TraceKind::Leader(_) => own.led = Some(term),
+            TraceKind::Vote(vote) if vote.granted && !vote.pre => own.voted = Some((place, term)),
+            _ => {}
         }
         if let TraceKind::Commit(commit) = &event.kind
             && let Some(ahead) = own.ahead.take().filter(|it| it.term == term)
@@ -229,4 +245,29 @@ fn needless_truncation(Step { place, term, idx, .. }: Step, cluster: &Cluster) -
     let events = vec![(place, term, format!("removes index {idx}"))];
     let rule = (Invariant::DurableBeforeSent, anomaly::NO_CONFLICT);
     WrongStep { rule, why, events, focus: Focus::idx(idx).and_term(term) }
+}
+
+/// Rule 4.
+fn stale_request(
+    Step { place, term, idx, entry_term }: Step,
+    request_term: u64,
+    (vote, vote_term): (Place, u64),
+    cluster: &Cluster,
+) -> Option<WrongStep> {
+    if request_term >= vote_term {
+        return None;
+    }
+
+    let why = format!(
+        "{} takes entries from a request of term {request_term}, after it has voted in term {vote_term}. A request of \
+         an earlier term must be rejected: its sender can commit entries that the new leader lacks, or overwrite \
+         committed ones",
+        cluster.names.name(place.node())
+    );
+    let events = vec![
+        (vote, vote_term, "grants its vote".to_owned()),
+        (place, term, format!("appends index {idx} for the leader of term {request_term}")),
+    ];
+    let rule = (Invariant::LeaderCompleteness, anomaly::STALE_REQUEST);
+    Some(WrongStep { rule, why, events, focus: Focus::idx(idx).and_term(entry_term) })
 }
