@@ -6,6 +6,7 @@
 //! | [`generate`], [`correct_runs`] | random correct runs |
 //! | [`mutations`], [`tracing_faults`] | runs with one injected violation or tracing fault |
 //! | [`trace_dialects`], [`third_party`], [`libraries`] | other systems' correct traces |
+//! | [`variants`] | correct variants of Raft |
 //! | [`twins`], [`script`] | short traces on both sides of each rule's boundaries, and their notation |
 //! | [`observed`] | traces that observers write, partial and complete |
 //! | [`state_lines`] | traces that are derived from state lines |
@@ -32,5 +33,6 @@ mod third_party;
 pub(super) mod trace_dialects;
 mod tracing_faults;
 mod twins;
+mod variants;
 
 use super::*;

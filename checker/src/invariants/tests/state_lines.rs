@@ -135,6 +135,22 @@ fn lines_with_an_innocent_path_between_them_are_valid() {
             "2 2 3 follower 1 12; 3 2 3 leader 0 12; 3 2 3 leader 1 12 'match':{'n1':0,'n2':2}",
         ),
         (
+            "a leader sends an entry before its fsync, and loses it",
+            "2 1 1 follower 1 11; 3 1 - follower 1 11; 1 1 1 leader 2 11 'synced':1 'match':{'n2':2,'n3':2}; 1 restarts; 1 1 1 follower 0 1",
+        ),
+        (
+            "a follower commits before its fsync",
+            "2 1 1 follower 1 11; 1 1 1 leader 2 11; 3 1 - follower 2 11 'synced':0; 3 1 - follower 2 11 'synced':2",
+        ),
+        (
+            "a follower replaces entries before it stores their term",
+            "1 1 1 follower 1 111; 3 2 2 follower 1 12; 2 2 2 leader 1 12; 1 1 1 follower 1 12; 1 restarts; 1 1 1 follower 0 12; 1 2 - follower 1 12",
+        ),
+        (
+            "a leader resumes its term after a restart",
+            "1 restarts; 1 1 1 leader 1 11; 2 1 1 follower 1 11",
+        ),
+        (
             "a crash loses an unsynced entry",
             "3 1 - follower 1 1 'synced':0; 3 restarts; 3 1 - follower 0 -",
         ),
