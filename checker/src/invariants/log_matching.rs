@@ -183,16 +183,22 @@ fn violation(
             let before = EntryRef { idx: idx.saturating_sub(1), slot };
             let others = cluster.table.at(before.idx).map(|(slot, _)| slot);
             let others: Vec<u16> = others.filter(|other| *other != slot).take(4).collect();
-            let mut rivals = String::new();
+            let term_of = |entry| cluster.table.get(entry).map(|it| it.term);
+            let own =
+                term_of(before).map_or("an entry".to_owned(), |it| format!("one of term {it}"));
+
+            let mut rivals = Vec::new();
             for rival in others.into_iter().map(|slot| EntryRef { slot, ..before }) {
-                if let Some(holder) = holder(rival) {
-                    rivals += &format!(", and {holder} held {}", describe(rival));
+                if let (Some(holder), Some(term)) = (holder(rival), term_of(rival)) {
+                    rivals.push(format!("{holder} held another of term {term}"));
                 }
             }
+            let rivals =
+                if rivals.is_empty() { "another log differs".to_owned() } else { list(rivals) };
             format!(
-                "the log of {node} and another agree on index {idx} of term {term}, but not on \
-                 the previous index, where {node} holds {}{rivals}",
-                describe(before)
+                "{node} holds the entry at index {idx} of term {term} after {own}, where {rivals}. Logs \
+                 that share an entry must share all earlier ones, or their nodes can apply different \
+                 entries"
             )
         }
     };

@@ -174,7 +174,7 @@ fn printed_states_prove_violations() {
             "2 2 2 leader 1 12; 1 2 - follower 1 12; 3 2 3 candidate 0 -",
         ),
         (LeaderAppendOnly, "removes index 2", "1 1 1 leader 1 11; 1 1 1 leader 1 1"),
-        (LogMatching, "not on the previous index", "2 3 - follower 1 113; 3 3 - follower 0 123"),
+        (LogMatching, "after one of term 2", "2 3 - follower 1 113; 3 3 - follower 0 123"),
         (
             LeaderCompleteness,
             "grants its vote",
