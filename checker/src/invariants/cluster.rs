@@ -43,8 +43,8 @@ pub(super) struct Cluster {
     emitted_by: Vec<Emitted>,
     /// Errors of log replay.
     pub contradictions: Gaps,
-    /// A leader of each term that had one.
-    led: BTreeMap<u64, NodeIndex>,
+    /// The leaders of each term that had one, as a bit set.
+    led: BTreeMap<u64, u64>,
     /// With state lines, the terms of which some log has an entry.
     written: BTreeSet<u64>,
     /// By term, an `append` of its entry in an earlier term. It is a tracing fault if nobody led the term.
@@ -217,9 +217,9 @@ impl Cluster {
         self.led.contains_key(&term)
     }
 
-    /// A node that led this term.
-    pub fn leader_of(&self, term: u64) -> Option<NodeIndex> {
-        self.led.get(&term).copied()
+    /// The nodes that led this term, as a bit set.
+    pub fn leaders_of(&self, term: u64) -> u64 {
+        self.led.get(&term).copied().unwrap_or(0)
     }
 
     /// Whether a printed vote for this candidate may never have been granted. Some libraries store
@@ -227,7 +227,7 @@ impl Cluster {
     pub(crate) fn may_be_adopted(&self, term: u64, candidate: NodeIndex) -> bool {
         let may_lack_winner = self.supply.is_excerpt || self.written.contains(&term);
         self.supply.from_states
-            && self.led.get(&term).map_or(may_lack_winner, |it| *it == candidate)
+            && self.led.get(&term).map_or(may_lack_winner, |it| it & 1 << candidate != 0)
     }
 
     /// Completes the analyses that need all traces.

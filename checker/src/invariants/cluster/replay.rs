@@ -345,7 +345,7 @@ impl Cluster {
 
     fn on_leader(&mut self, place: Place, term: u64, leader: &Leader, has_log: bool) -> ElectedLog {
         if self.led.len() < LED_MAX {
-            self.led.insert(term, place.node());
+            *self.led.entry(term).or_default() |= 1 << place.node();
         }
         let state = &mut self.nodes[place.node()];
         if let Some(log) = &mut state.log {

@@ -169,7 +169,8 @@ impl Entries {
     pub fn finish(&mut self, cluster: &Cluster, found: &mut Found) {
         for Pending { step, entry_term, request } in std::mem::take(&mut self.pending).into_values()
         {
-            let has_led = |(term, sender)| cluster.leader_of(term) == Some(sender);
+            let has_led =
+                |(term, sender): (_, NodeIndex)| cluster.leaders_of(term) & 1 << sender != 0;
             if cluster.is_led(entry_term) && request.is_none_or(has_led) {
                 found.add(step, cluster);
             }

@@ -17,7 +17,6 @@ use protocol::trace::TraceKind;
 use super::{Found, WrongStep};
 use crate::invariants::RECORDS_MAX;
 use crate::invariants::anomaly;
-use crate::invariants::cluster::Cluster;
 use crate::invariants::entry_table::EntryRef;
 use crate::invariants::finding::{Focus, Invariant};
 use crate::invariants::place::{NodeIndex, Place};
@@ -113,25 +112,28 @@ impl Leaders {
     /// Rule 2.
     fn judge_used(&self, term: u64, used: &Used, all: AllTraces<'_>) -> Option<WrongStep> {
         let (&Used { place, verb, entry }, cluster) = (used, all.cluster);
-        let (idx, leader) = (entry.idx, cluster.leader_of(term)?);
-        let info = cluster.table.get(entry)?;
-        let voters = cluster.configs.in_force(info.config)?;
+        let (idx, info) = (entry.idx, cluster.table.get(entry)?);
+        let nodes = |has: &dyn Fn(NodeIndex) -> bool| {
+            (0..cluster.names.len()).filter(|it| has(*it)).fold(0, |set: u64, it| set | 1 << it)
+        };
+        let incomplete = nodes(&|it| !all.streams.is_complete(it));
+
+        let leaders = cluster.leaders_of(term);
         let is_announced = self.committed.get(&term).is_some_and(|highest| idx <= *highest);
+        if is_announced || leaders == 0 || leaders & incomplete != 0 {
+            return None;
+        }
 
         // A node whose trace may omit an fsync counts as a replica.
-        let shows_syncs = |node| all.streams.is_complete(node) && cluster.emitted_by(node).synced;
-        let unknown = (0..cluster.names.len())
-            .filter(|node| !(shows_syncs(*node) && cluster.is_replayed(*node)));
-        let replicas = unknown.fold(info.durable, |set, it| set | 1 << it);
-        if is_announced || !all.streams.is_complete(leader) || voters.is_quorum(replicas) {
+        let unknown = nodes(&|it| !cluster.emitted_by(it).synced || !cluster.is_replayed(it));
+        if cluster.configs.in_force(info.config)?.is_quorum(info.durable | incomplete | unknown) {
             return None;
         }
 
         let why = format!(
-            "{} {verb} index {idx} in term {term}, in which no quorum persisted it and {} never committed it. Only \
-             committed entries may be applied: a later leader can replace this one",
-            cluster.names.name(place.node()),
-            cluster.names.name(leader)
+            "{} {verb} index {idx} in term {term}, in which no quorum persisted it and the leader never committed it. \
+             Only committed entries may be applied: a later leader can replace this one",
+            cluster.names.name(place.node())
         );
         Some(WrongStep {
             rule: (Invariant::CommitSafety, anomaly::UNCOMMITTED),
@@ -148,7 +150,7 @@ fn judge_usurped(term: u64, usurped: &Usurped, all: AllTraces<'_>) -> Option<Wro
     let node = place.node();
 
     // If the winner of the term holds the entry, the event only has the wrong `src`.
-    let winner = cluster.leader_of(term).map_or(0, |it| 1 << it);
+    let winner = cluster.leaders_of(term);
     let mut entries = cluster.table.at(idx).filter(|(_, it)| it.term == term);
     let is_own = entries.any(|(_, it)| it.holders & 1 << node != 0 && it.holders & winner == 0);
     if !is_own || !all.streams.is_complete(node) {
