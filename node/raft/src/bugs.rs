@@ -60,6 +60,12 @@ bugs! {
     VoteAfterTerm = "vote-after-term", "election-safety", ["kill"],
         "hashicorp/raft#661":
         "term and vote are written in two steps, and the vote is sent after the first: a crash between them forgets it";
+    VoteTorn = "vote-torn", "leader-completeness", ["kill", "partition"],
+        "hashicorp/raft#746":
+        "a vote's term is written before its candidate, and a stored vote is repeated without comparing logs: a crash between the writes gives it to the previous candidate";
+    CampaignBeforeSync = "campaign-before-sync", "state-machine-safety", ["kill", "lose-unsynced", "delay"],
+        "etcd-io/raft#551":
+        "a candidate asks for votes, and leads, before its term and log are synced: after a crash it campaigns in that term again, with another log";
     VoteClearedInTerm = "vote-cleared-in-term", "election-safety", ["delay"],
         "redpanda#19, camunda#5356, CCF#8094":
         "a node that finds the leader of its term forgets whom it voted for: a late request gets a second vote in the term";
@@ -88,6 +94,12 @@ bugs! {
     RollbackAfterRejection = "rollback-after-rejection", "leader-completeness", ["delay"],
         "CCF#5991":
         "the first AppendEntries that a follower accepts after it has rejected one rolls its log back to what that request holds";
+    OldLeaderAccepted = "old-leader-accepted", "leader-completeness", ["partition", "delay"],
+        "Figure 2 of the Raft paper, which forbids it":
+        "a follower accepts an AppendEntries of an earlier term: a deposed leader overwrites the entries of its successor";
+    DeposedLeaderSends = "deposed-leader-sends", "monotonicity", ["partition", "delay"],
+        "antithesishq/hashicorp-raft-formalized":
+        "a deposed leader builds one more request of its old term, from its current log and commit index: a leader of a term in between can remove what the follower commits";
     ApplyOnAppend = "apply-on-append", "state-machine-safety", ["partition", "kill"],
         "tutorials":
         "a follower applies an entry when it arrives, not when it is committed";
@@ -126,6 +138,9 @@ bugs! {
     SnapshotKeepsConflictingTail = "snapshot-keeps-conflicting-tail", "liveness", ["partition", "snapshot"],
         "hashicorp/raft#697":
         "an installed snapshot leaves the log's own entry at its end in place, also if that belongs to another history: whatever the leader sends next is refused";
+    SnapshotKeepsLaterEntries = "snapshot-keeps-later-entries", "state-machine-safety", ["partition", "snapshot"],
+        "Figure 13 of the Raft paper, which forbids it":
+        "a follower keeps the entries after an installed snapshot although its log conflicts with it, and acknowledges them";
     InstallInTwoSteps = "install-in-two-steps", "log-matching", ["snapshot", "kill"],
         "openraft#559":
         "a snapshot is installed in two steps: a crash between them leaves the old log beside the new state";
@@ -151,6 +166,9 @@ bugs! {
     MembershipWhenApplied = "membership-when-applied", "election-safety", ["membership"],
         "etcd#7280, etcd#11284":
         "elections go by the last applied configuration, not by the last in the log";
+    MembershipNotRestored = "membership-not-restored", "state-machine-safety", ["membership", "kill", "partition"],
+        "etcd-io/raft#558":
+        "a restarted node uses the configurations in its log only once it learns again that they are committed: old voters can elect it";
     JointOneTally = "joint-one-tally", "leader-completeness", ["membership", "partition"],
         "async-raft#62":
         "joint consensus counts old and new voters in one tally";

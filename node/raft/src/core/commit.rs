@@ -106,6 +106,7 @@ impl Raft {
             let result =
                 applied.as_ref().map_or(Json::Null, |applied| trace_result(applied).into());
             self.trace(Apply { idx: index.0, entry_term: entry.term.0, ch: hash, req, result });
+            self.seeded_at_apply(index, &entry.payload);
             // Truncation removes an entry's proposal, so this is the entry that was proposed.
             if let Some(token) = self.proposals.remove(&index) {
                 let answer = match applied {

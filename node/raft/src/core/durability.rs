@@ -84,6 +84,7 @@ impl Raft {
     /// Writes term and vote if they are dirty. Returns the ticket of their latest write.
     pub(super) fn persist_hard_state(&mut self) -> Ticket {
         if std::mem::take(&mut self.durability.hard_state_changed) {
+            self.seeded_before_hard_state();
             let ticket = self.next_ticket();
             self.durability.hard_state = ticket;
             let (term, vote) = (self.term, self.seeded_vote(self.vote.clone()));
@@ -141,7 +142,10 @@ impl Raft {
 
     /// Sends a message once the current term and vote are durable.
     pub(super) fn send(&mut self, to: NodeId, body: MessageBody) {
-        let ticket = self.persist_hard_state();
+        let mut ticket = self.persist_hard_state();
+        if self.bugs.has(Bug::CampaignBeforeSync) && self.vote.as_ref() == Some(&self.id) {
+            ticket = self.durability.synced;
+        }
         let message = Message { term: self.term, body };
         self.after(ticket, Action::Emit(Effect::Send { to, message }));
     }

@@ -99,6 +99,9 @@ impl Raft {
         self.reset_election_timer();
         self.trace_step(reason);
         let ticket = self.persist_hard_state();
+        if self.bugs.has(Bug::CampaignBeforeSync) {
+            self.request_votes(campaign);
+        }
         self.after(ticket, Action::Campaign(campaign));
     }
 
@@ -162,7 +165,9 @@ impl Raft {
                 follows && self.vote.as_ref().is_none_or(|vote| *vote == candidate)
             }
         };
-        let granted = term == self.term && may_vote && self.is_up_to_date(last_index, last_term);
+        let skips_logs = self.bugs.has(Bug::VoteTorn) && !pre && self.vote.is_some();
+        let is_up_to_date = skips_logs || self.is_up_to_date(last_index, last_term);
+        let granted = term == self.term && may_vote && is_up_to_date;
 
         if granted && !pre {
             self.reset_election_timer();
@@ -266,6 +271,7 @@ impl Raft {
 
     /// Resolves the requests that were pending at a leader that steps down.
     fn resign(&mut self, leadership: Leadership) {
+        self.seeded_at_resignation(&leadership);
         // A pending read has had no effect, so it can fail definitely. Proposals stay pending,
         // because their entries may still be committed and applied here.
         for token in leadership.reads.into_tokens() {

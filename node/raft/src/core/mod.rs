@@ -285,7 +285,9 @@ impl Raft {
         {
             raft.adopt_state(snapshot.last.index, state);
         }
-        raft.find_configurations(from.next());
+        if !bugs.has(Bug::MembershipNotRestored) {
+            raft.find_configurations(from.next());
+        }
 
         raft.reset_election_timer();
         if raft.lease_reads() {
@@ -381,9 +383,7 @@ impl Raft {
     }
 
     fn on_tick(&mut self) {
-        if self.seeded.flush_at.is_some_and(|due| due <= self.now) {
-            self.seeded_flush();
-        }
+        self.seeded_at_tick();
         match &self.role {
             Role::Leader(leadership) if leadership.heartbeat_due <= self.now => {
                 self.on_heartbeat_due();
@@ -440,14 +440,18 @@ impl Raft {
             }
             // Figure 2, AppendEntries RPC: "reply false if term < currentTerm". The reply carries
             // our term, which makes the deposed leader step down.
-            MessageBody::AppendEntries { prev_index, round, .. } if term < self.term => {
+            MessageBody::AppendEntries { prev_index, round, .. }
+                if term < self.term && !self.bugs.has(Bug::OldLeaderAccepted) =>
+            {
                 self.reject_old_term(from, prev_index, round);
             }
             MessageBody::InstallSnapshot { round, .. } if term < self.term => {
                 self.reject_old_term(from, Index(0), round);
             }
             MessageBody::AppendEntries { prev_index, prev_term, entries, commit, round } => {
+                self.seeded.request_term = (term < self.term).then_some(term);
                 self.on_append_entries(from, (prev_index, prev_term), entries, commit, round);
+                self.seeded.request_term = None;
             }
             MessageBody::InstallSnapshot { snapshot, total_bytes, offset, chunk, round } => {
                 self.on_install_snapshot(from, &snapshot, total_bytes, (offset, &chunk), round);

@@ -22,9 +22,9 @@ use super::transfer::Transfer;
 use super::types::{Index, Term};
 use super::{Raft, Role};
 
-const BATCH_ENTRIES_MAX: usize = 512;
+pub(super) const BATCH_ENTRIES_MAX: usize = 512;
 /// The payload limit per message. A single larger entry is sent alone.
-const BATCH_BYTES_MAX: usize = 256 << 10;
+pub(super) const BATCH_BYTES_MAX: usize = 256 << 10;
 /// The in-flight limit per follower.
 const WINDOW: Window = Window { messages_max: 64, bytes_max: 2 << 20 };
 
@@ -264,7 +264,8 @@ impl Raft {
             }
             self.persist_log(Record::Append { index, entry });
         }
-        self.trace(Append { src, ents: self.log.traced(first), request_term: None });
+        let request_term = self.seeded.request_term.map(|term| term.0);
+        self.trace(Append { src, ents: self.log.traced(first), request_term });
         if has_configuration {
             // A configuration takes effect when it is appended, not when it commits.
             self.trace_configuration();

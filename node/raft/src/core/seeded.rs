@@ -6,14 +6,16 @@
 use std::time::Duration;
 
 use protocol::NodeId;
-use protocol::trace::HardState;
+use protocol::trace::{Append, HardState};
 
 use crate::bugs::Bug;
 
-use super::message::Effect;
+use super::command::Payload;
+use super::message::{Effect, Message, MessageBody};
 use super::quorum::Quorum;
+use super::replication::{BATCH_BYTES_MAX, BATCH_ENTRIES_MAX, Leadership};
 use super::restored::Record;
-use super::types::Index;
+use super::types::{Index, Term};
 use super::{Raft, Role};
 
 /// [`Bug::AckBeforeWrite`]: the buffer is flushed when it exceeds this size.
@@ -32,6 +34,12 @@ pub(super) struct Seeded {
     has_rejected: bool,
     /// [`Bug::VoteAfterTerm`]: the vote is still to be written.
     is_vote_deferred: bool,
+    /// [`Bug::VoteTorn`]: the candidate of the last vote that was written.
+    last_candidate: Option<NodeId>,
+    /// [`Bug::OldLeaderAccepted`]: the term of the request in progress, if it is an earlier one.
+    pub(super) request_term: Option<Term>,
+    /// [`Bug::DeposedLeaderSends`]: the term that this node led, and each follower's match index.
+    old_senders: Vec<(Term, NodeId, Index)>,
     /// [`Bug::AckBeforeWrite`]: the unwritten records, and their size in bytes.
     buffer: (Vec<Record>, usize),
     pub(super) flush_at: Option<Duration>,
@@ -79,6 +87,17 @@ impl Raft {
         self.bugs.has(Bug::CommitAheadOfLog) && self.log.last_index() < self.commit
     }
 
+    /// [`Bug::VoteTorn`]: syncs the term of a new vote while the previous candidate is still stored.
+    pub(super) fn seeded_before_hard_state(&mut self) {
+        if !self.bugs.has(Bug::VoteTorn) || self.vote.is_none() {
+            return;
+        }
+        let vote = std::mem::replace(&mut self.seeded.last_candidate, self.vote.clone());
+        self.effects.push(Effect::Persist(Record::HardState { term: self.term, vote }));
+        let ticket = self.next_ticket();
+        self.effects.push(Effect::Sync(ticket));
+    }
+
     /// The vote to persist with the term. [`Bug::VoteAfterTerm`] defers it to a second write.
     pub(super) fn seeded_vote(&mut self, vote: Option<NodeId>) -> Option<NodeId> {
         self.seeded.is_vote_deferred = self.bugs.has(Bug::VoteAfterTerm) && vote.is_some();
@@ -92,6 +111,58 @@ impl Raft {
             let (term, vote) = (self.term, self.vote.clone());
             self.effects.push(Effect::Persist(Record::HardState { term, vote: vote.clone() }));
             self.trace_after(ticket, HardState { vote });
+        }
+    }
+
+    /// Called when a leader steps down. With [`Bug::DeposedLeaderSends`], its senders survive.
+    pub(super) fn seeded_at_resignation(&mut self, leadership: &Leadership) {
+        if self.bugs.has(Bug::DeposedLeaderSends)
+            && let Some(term) = self.log.term_at(leadership.term_start)
+        {
+            let followers = leadership.followers.iter();
+            self.seeded.old_senders =
+                followers.map(|(id, progress)| (term, id.clone(), progress.matched)).collect();
+        }
+    }
+
+    /// Called at a tick. The senders of [`Bug::DeposedLeaderSends`] run once a later term has
+    /// committed an entry.
+    pub(super) fn seeded_at_tick(&mut self) {
+        if self.seeded.flush_at.is_some_and(|due| due <= self.now) {
+            self.seeded_flush();
+        }
+
+        let (commit, log) = (self.commit, &self.log);
+        let is_due = |(term, ..): &mut (Term, _, _)| log.term_at(commit) > Some(*term);
+        for (term, to, prev_index) in self.seeded.old_senders.extract_if(.., is_due) {
+            let Some(prev_term) = log.term_at(prev_index) else { continue };
+            let entries = log.batch(prev_index.next(), BATCH_ENTRIES_MAX, BATCH_BYTES_MAX);
+            let body =
+                MessageBody::AppendEntries { prev_index, prev_term, entries, commit, round: 0 };
+            self.effects.push(Effect::Send { to, message: Message { term, body } });
+        }
+    }
+
+    /// The index to acknowledge after installing a snapshot up to `last`.
+    /// [`Bug::SnapshotKeepsLaterEntries`] treats the rest of the log as the leader's.
+    pub(super) fn seeded_after_install(&mut self, src: &NodeId, last: Index) -> Index {
+        if !self.bugs.has(Bug::SnapshotKeepsLaterEntries) || self.log.last_index() <= last {
+            return last;
+        }
+        let ents = self.log.traced(last.next());
+        self.trace(Append { src: src.clone(), ents, request_term: None });
+        self.log.last_index()
+    }
+
+    /// Called when an entry is applied. [`Bug::MembershipNotRestored`] now uses its configuration.
+    pub(super) fn seeded_at_apply(&mut self, index: Index, payload: &Payload) {
+        if self.bugs.has(Bug::MembershipNotRestored)
+            && let Payload::Members(members) = payload
+            && index > self.configurations.latest_index()
+        {
+            self.configurations.push(index, members.configuration.clone());
+            self.trace_configuration();
+            self.update_followers();
         }
     }
 
@@ -111,7 +182,7 @@ impl Raft {
     }
 
     /// [`Bug::AckBeforeWrite`]: flushes the buffer.
-    pub(super) fn seeded_flush(&mut self) {
+    fn seeded_flush(&mut self) {
         let (records, _) = std::mem::take(&mut self.seeded.buffer);
         self.seeded.flush_at = None;
         if !records.is_empty() {

@@ -118,7 +118,8 @@ impl Raft {
             Some(Saving::Installation { from, round, term }) => {
                 self.install(&snapshot, state.unwrap_or_default());
                 if term == self.term {
-                    let result = AppendResult::Matched(snapshot.last.index);
+                    let matched = self.seeded_after_install(&from, snapshot.last.index);
+                    let result = AppendResult::Matched(matched);
                     self.send(from, MessageBody::AppendReply { round, result });
                 }
             }
@@ -280,6 +281,7 @@ impl Raft {
         {
             after = LogAfter { base, keeps_tail: true };
         }
+        after.keeps_tail |= self.bugs.has(Bug::SnapshotKeepsLaterEntries);
         let keeps_tail = after.keeps_tail;
         if !keeps_tail {
             self.truncate_durable_log(last.index.next());

@@ -8,6 +8,7 @@
 //! | header | meaning |
 //! |---|---|
 //! | `bug:` | the bug |
+//! | `step:` | the signature of the bug's wrong step, which must be reported before any damage |
 //! | `nodes:`, `voters:` | the number of nodes (3) and of initial voters (all) |
 //! | `snapshot after:` | the applied entries between snapshots (1000) |
 //! | `lease drift:` | enables lease reads, with this drift bound in thousandths |
@@ -42,8 +43,16 @@ use whitewater_raft::bugs::{Bug, Bugs};
 
 use super::world::{World, WorldConfig};
 
+/// The signatures that show a committed entry to be lost or contradicted.
+const DAMAGE: [&str; 3] = [
+    "leader-completeness: missing-entry",
+    "state-machine-safety: different-entries",
+    "monotonicity: truncated-commit",
+];
+
 struct Script {
     bug: Bug,
+    step: Option<String>,
     config: WorldConfig,
     commands: Vec<String>,
 }
@@ -61,6 +70,7 @@ impl Script {
         let nodes = number("nodes:").unwrap_or(3);
         Script {
             bug: bug.unwrap_or_else(|| panic!("no bug is named {name}")),
+            step: header("step:"),
             config: WorldConfig {
                 nodes: nodes as usize,
                 voters: number("voters:").unwrap_or(nodes) as usize,
@@ -83,6 +93,25 @@ fn judge(world: World) -> Vec<(&'static str, String)> {
     }
     broken.extend(world.liveness_failure.map(|why| ("liveness", why)));
     broken
+}
+
+/// Checks that the wrong step is reported while there is no damage yet, and that the script then
+/// leads to damage. Returns one output line for each.
+fn step_and_damage(script: &Script, step: &str) -> String {
+    let mut world = World::new(script.config, Bugs::only(script.bug));
+    let mut report = None;
+    for (nth, command) in (1..).zip(&script.commands) {
+        world.run(command);
+        let (violations, at) = (world.traces.violations(), format!("command {nth}, `{command}`"));
+
+        if let Some(damage) = DAMAGE.iter().find(|it| violations.contains_key(**it)) {
+            let report = report.unwrap_or_else(|| panic!("no {step} before {violations:#?}"));
+            return format!("{report}\n  the damage, at {at}: {damage}");
+        }
+        let why = violations.get(step);
+        report = report.or(why.map(|why| format!("  the step, at {at}: {why}")));
+    }
+    panic!("{step} does no damage: {report:?}");
 }
 
 /// Runs a script, and returns its text with the actual output.
@@ -111,6 +140,9 @@ fn play(text: &str) -> String {
     let (fine, broken) = (judge(correct), judge(buggy));
     assert!(fine.is_empty(), "{name}, without the bug: {fine:#?}\n{out}");
     writeln!(out, "\nwith the bug:").unwrap();
+    if let Some(step) = &script.step {
+        writeln!(out, "{}", step_and_damage(&script, step)).unwrap();
+    }
     if broken.is_empty() {
         writeln!(out, "  nothing is broken").unwrap();
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use checker::invariants::{Invariant, Invariants, Outcome, Supply, TraceItem};
+use checker::invariants::{Invariant, Invariants, Outcome, Supply, TraceItem, Violation};
 use protocol::NodeId;
 use protocol::state::{Deriver, Fields};
 use protocol::trace::{Head, TRACE_FORMAT, TraceEvent, TraceKind};
@@ -48,6 +48,22 @@ impl Traces {
 
     pub fn judge(&self) -> Judged {
         self.judge_items(Supply::default(), self.events.iter().cloned().map(TraceItem::Event))
+    }
+
+    /// The explanation of each rule that the events so far violate, by its signature.
+    pub fn violations(&self) -> BTreeMap<String, String> {
+        let items = self.events.iter().cloned().map(TraceItem::Event);
+        let (judgements, _) = self.checker(Supply::default(), items).judge();
+
+        let mut violations = BTreeMap::new();
+        for (invariant, judgement) in Invariant::ALL.into_iter().zip(judgements) {
+            for Violation { anomaly, why, .. } in judgement.violations {
+                let refinement = anomaly.refinement.map_or(String::new(), |it| format!(" ({it})"));
+                let signature = format!("{}: {}{refinement}", invariant.name(), anomaly.name);
+                violations.insert(signature, why);
+            }
+        }
+        violations
     }
 
     /// Checks the traces in a random interleaving, with random runs of events removed. A gap at the
@@ -128,13 +144,17 @@ impl Traces {
         self.judge_items(supply, items.into_iter().map(TraceItem::Event))
     }
 
-    fn judge_items(&self, supply: Supply, items: impl IntoIterator<Item = TraceItem>) -> Judged {
+    fn checker(&self, supply: Supply, items: impl IntoIterator<Item = TraceItem>) -> Invariants {
         let nodes = self.nodes.iter().cloned();
         let mut invariants =
             Invariants::expecting(nodes).promising_exactly_once(true).supplied(supply);
         items.into_iter().for_each(|item| invariants.push(item));
+        invariants
+    }
+
+    fn judge_items(&self, supply: Supply, items: impl IntoIterator<Item = TraceItem>) -> Judged {
         let mut judged = Judged::default();
-        for finding in invariants.finish() {
+        for finding in self.checker(supply, items).finish() {
             match finding.outcome {
                 Outcome::Violation { why, .. } => {
                     judged.broken.insert(finding.invariant, why);
