@@ -58,6 +58,8 @@ impl Leaders {
             return;
         }
 
+        // A leader may trace its last commit after it has stepped down.
+        let has_led = cluster.leaders_of(term) & 1 << node != 0;
         match &event.kind {
             TraceKind::Step(step) if step.role == "leader" => {
                 self.leading.insert(node, term);
@@ -72,15 +74,13 @@ impl Leaders {
                     self.usurped.entry((term, node)).or_insert(usurped);
                 }
             }
-            TraceKind::Commit(commit) if commit.src == event.head.node => {
+            TraceKind::Commit(commit) if has_led || commit.src == event.head.node => {
                 let highest = self.committed.entry(term).or_default();
                 *highest = commit.idx.max(*highest);
             }
             TraceKind::Commit(commit) => self.note_used("commits", commit.idx, traced),
-            TraceKind::Apply(apply) => {
-                if cluster.applied_index(node, apply) == Some(apply.idx) {
-                    self.note_used("applies", apply.idx, traced);
-                }
+            TraceKind::Apply(apply) if cluster.applied_index(node, apply) == Some(apply.idx) => {
+                self.note_used("applies", apply.idx, traced);
             }
             _ => {}
         }

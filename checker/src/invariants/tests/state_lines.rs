@@ -60,8 +60,7 @@ fn judge(script: &str) -> Vec<(Invariant, Outcome)> {
     };
     let mut invariants = Invariants::expecting((1..=3).map(name)).supplied(supply);
     for (nth, event) in events {
-        let mut fact = Fact::default();
-        fact.begins_line = nth == 0;
+        let fact = Fact { begins_line: nth == 0, ..Fact::default() };
         invariants.push_with(TraceItem::Event(event), Some(&fact));
     }
     (1..=3).for_each(|it| invariants.push(TraceItem::End { node: name(it) }));
