@@ -2,6 +2,7 @@
 
 use super::entry_table::{EntryRef, EntryTable};
 use super::node_log::NodeLog;
+use super::node_state::Truncation;
 use super::place::NodeIndex;
 
 /// Adds the node to `stored` of each entry in the log's durable prefix.
@@ -17,6 +18,27 @@ pub(super) fn mark_stored(log: &NodeLog, node: NodeIndex, table: &mut EntryTable
         info.stored |= bit;
         idx -= 1;
     }
+}
+
+/// Marks the entries up to `idx` that were removed during their fsync. Returns the index up to which
+/// that fsync covers the present log.
+pub(super) fn mark_overtaken(
+    truncations: &[Truncation],
+    idx: u64,
+    node: NodeIndex,
+    table: &mut EntryTable,
+) -> u64 {
+    let has_idx = |it: &Truncation| it.unsynced.iter().any(|entry| entry.idx == idx);
+    let Some(first) = truncations.iter().position(has_idx) else { return idx };
+
+    let mut kept = idx;
+    for truncation in &truncations[first..] {
+        for entry in truncation.unsynced.iter().filter(|it| it.idx <= kept) {
+            table.get_mut(*entry).into_iter().for_each(|it| it.stored |= 1 << node);
+        }
+        kept = kept.min(truncation.from_idx.saturating_sub(1));
+    }
+    kept
 }
 
 /// Adds the node to `durable` of each entry of `term` up to `idx`. Returns the newly marked range.

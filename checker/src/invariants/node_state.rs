@@ -18,6 +18,8 @@ pub(super) struct NodeState {
     pub term: u64,
     /// `None` while the log is unknown.
     pub log: Option<NodeLog>,
+    /// The truncations that have overtaken a pending fsync.
+    pub overtaking: Vec<Truncation>,
     /// Set if the node is known to lead.
     pub leading: Option<Leading>,
     /// The durable term and vote, if known.
@@ -55,6 +57,14 @@ pub(super) struct NodeState {
     pub entered_term_at: Option<Place>,
     /// The trace has ended.
     pub has_ended: bool,
+}
+
+/// A truncation in `term`, and the removed entries that were not yet durable.
+#[derive(Debug)]
+pub(super) struct Truncation {
+    pub term: u64,
+    pub from_idx: u64,
+    pub unsynced: Vec<EntryRef>,
 }
 
 /// The index that an `apply` event refers to.

@@ -5,12 +5,14 @@ use protocol::trace::{Append, Cfg, Leader, Snap, Start, TraceEvent, TraceKind};
 use super::Cluster;
 use crate::invariants::configuration::{ConfigId, Configuration, Voters};
 use crate::invariants::durable_marks::{
-    first_of_term, lost, mark_dropped, mark_durable, mark_stored,
+    first_of_term, lost, mark_dropped, mark_durable, mark_overtaken, mark_stored,
 };
 use crate::invariants::entry_table::{EntryRef, EntryTable};
 use crate::invariants::gaps::describe_place;
 use crate::invariants::node_log::{Configured, LogContext, NodeLog, ReplayError};
-use crate::invariants::node_state::{DurableVote, ElectedLog, Leading, NodeState, Update};
+use crate::invariants::node_state::{
+    DurableVote, ElectedLog, Leading, NodeState, Truncation, Update,
+};
 use crate::invariants::place::{NodeIndex, Place};
 
 /// Maximum number of terms that are recorded as having had a leader.
@@ -141,12 +143,22 @@ impl Cluster {
                     if self.supply.from_states && state.leading.is_none() {
                         update.lost = first_of_term(log, trunc.from_idx, term, &self.table);
                     }
-                    log.truncate(trunc.from_idx)?;
+
+                    let from_idx = trunc.from_idx;
+                    let unsynced = from_idx.max(log.durable_to().saturating_add(1))..=log.last();
+                    let unsynced = Vec::from_iter(unsynced.filter_map(|idx| log.at(idx)));
+                    if !unsynced.is_empty() {
+                        state.overtaking.push(Truncation { term, from_idx, unsynced });
+                    }
+                    log.truncate(from_idx)?;
                 }
             }
             TraceKind::Synced(synced) => {
                 let Some(log) = &mut state.log else { return Ok(()) };
-                log.synced(synced.idx)?;
+                // Syncs complete in order, so those of earlier terms are no longer pending.
+                state.overtaking.retain(|it| it.term > term);
+                let kept = mark_overtaken(&state.overtaking, synced.idx, node, &mut self.table);
+                log.synced(kept)?;
                 mark_stored(log, node, &mut self.table);
                 if has_log && !is_delayed {
                     update.durable = mark_durable(log, synced.idx, term, node, &mut self.table);

@@ -11,7 +11,7 @@
 //!
 //! Cost: one record for each campaign, vote and restart.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::NodeId;
 use protocol::trace::{HardState, Start, TraceKind};
@@ -34,6 +34,8 @@ pub(super) struct Campaigns {
     candidacies: BTreeMap<Candidacy, u32>,
     /// The first vote that another node granted to each.
     votes: BTreeMap<Candidacy, Place>,
+    /// The terms that each node's state lines show.
+    printed: BTreeSet<Candidacy>,
     nodes: BTreeMap<NodeIndex, Incarnation>,
     /// Each node's last durable vote.
     stored_votes: BTreeMap<NodeIndex, Candidacy>,
@@ -88,11 +90,15 @@ impl Campaigns {
         let Traced { node, event, cluster } = traced;
         let (term, place) = (event.head.term, Place::new(node, &event.head));
         let pending = self.volatile.len() + self.recovered.len() + self.outdated.len();
-        self.is_full |= self.candidacies.len() + self.votes.len() + pending >= RECORDS_MAX;
+        let terms = self.candidacies.len() + self.votes.len() + self.printed.len();
+        self.is_full |= terms + pending >= RECORDS_MAX;
         if self.is_full || cluster.has_several_leaders {
             return;
         }
 
+        if cluster.supply.from_states {
+            self.printed.insert((term, node));
+        }
         if shows_candidacy(&event.kind, &event.head.node) {
             self.candidacies.insert((term, node), place.incarnation);
         }
@@ -230,18 +236,20 @@ impl Campaigns {
         // A candidate shows its campaign before it asks for votes, if it shows campaigns at all.
         let shows_campaigns = cluster.emitted_by(candidate).hard && cluster.supply.has("vote");
         let is_known = shows_campaigns && all.streams.is_complete(candidate) && !self.is_full;
+        // State lines may skip a term, and so its campaign.
+        let is_skipped = cluster.supply.from_states && !self.printed.contains(&candidacy);
         // A node that votes for it has heard of a campaign.
         let has_campaigned =
             self.candidacies.contains_key(&candidacy) || self.votes.contains_key(&candidacy);
-        if has_campaigned || !is_known {
+        if has_campaigned || is_skipped || !is_known {
             return None;
         }
 
         let (name, other) = (cluster.names.name(place.node()), cluster.names.name(candidate));
         let why = format!(
             "{name} restarts with a vote for {other} in term {term}, in which {other} never campaigned. The term and \
-             the vote must be stored together: {other} could get this vote without a comparison of logs, and win \
-             without committed entries"
+             the vote must be stored together: if a stored vote is granted again without a comparison of logs, {other} \
+             can win without committed entries"
         );
         Some(WrongStep {
             rule: (Invariant::ElectionSafety, anomaly::VOTE_WITHOUT_CANDIDATE),

@@ -54,6 +54,8 @@ struct Incarnation {
     ahead: Option<Step>,
     /// A `trunc` that removed a durable entry of the node's term, while its step may go on.
     removed: Option<Step>,
+    /// Whether the last `append` since then ended in that term, so that nothing can have conflicted.
+    is_refilled: bool,
     /// The last term that the node led.
     led: Option<u64>,
     /// The last granted vote, and its term.
@@ -74,10 +76,11 @@ impl Entries {
         let (term, place) = (event.head.term, Place::new(node, &event.head));
         if let TraceKind::Start(start) = &event.kind
             && start.tail.first().is_some_and(|it| it.0.checked_sub(1) == Some(start.snap_idx))
-            && let Some(fall) =
-                falling_term(&start.tail, start.snap_term, (place, term), None, cluster)
         {
-            self.pending.insert(place, fall);
+            // A state line's log is cut at the snapshot, even if it is still whole.
+            let before = if cluster.supply.from_states { 0 } else { start.snap_term };
+            let fall = falling_term(&start.tail, before, (place, term), None, cluster);
+            self.pending.extend(fall.map(|it| (place, it)));
         }
 
         let own = self.nodes.entry(node).or_default();
@@ -113,6 +116,7 @@ impl Entries {
                     step.into_iter().for_each(|it| found.add(it, cluster));
                 }
 
+                own.is_refilled = entries.last().is_some_and(|it| it.1 == term);
                 let term = append.request_term.unwrap_or(term);
                 let ahead = append.ents.last().filter(|it| it.1 > term && shows_requests);
                 own.ahead = ahead.map(|it| Step { place, term, idx: it.0, entry_term: it.1 });
@@ -125,6 +129,7 @@ impl Entries {
                 let idx = log.durable_to();
                 let is_current = term_at(log, idx, cluster) == Some(term);
                 let is_follower = own.led != Some(term);
+                own.is_refilled = false;
                 if (1..=idx).contains(&trunc.from_idx)
                     && is_current
                     && is_follower
@@ -137,8 +142,10 @@ impl Entries {
             TraceKind::Commit(commit) if own.removed.is_some_and(|it| it.idx <= commit.idx) => {
                 own.removed = None;
             }
-            // These begin another step, so the log is what the last one has left.
-            TraceKind::Commit(_)
+            TraceKind::Synced(_) if !own.is_refilled => {}
+            // These end the step or begin another, so the log is what the step has left.
+            TraceKind::Synced(_)
+            | TraceKind::Commit(_)
             | TraceKind::Step(_)
             | TraceKind::Vote(_)
             | TraceKind::Leader(_) => {

@@ -126,7 +126,12 @@ impl Leaders {
 
         // A node whose trace may omit an fsync counts as a replica.
         let unknown = nodes(&|it| !cluster.emitted_by(it).synced || !cluster.is_replayed(it));
-        if cluster.configs.in_force(info.config)?.is_quorum(info.durable | incomplete | unknown) {
+        let replicas = info.durable | incomplete | unknown;
+        // The leader counts in its latest configuration, which may follow the entry.
+        let mut later = cluster.configs.all().filter(|it| it.term == term && it.idx > idx);
+        if cluster.configs.in_force(info.config)?.is_quorum(replicas)
+            || later.any(|it| it.reported.iter().any(|it| it.is_quorum(replicas)))
+        {
             return None;
         }
 

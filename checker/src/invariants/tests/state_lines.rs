@@ -153,6 +153,17 @@ fn lines_with_an_innocent_path_between_them_are_valid() {
             "a crash loses an unsynced entry",
             "3 1 - follower 1 1 'synced':0; 3 restarts; 3 1 - follower 0 -",
         ),
+        (
+            "a candidate prints no line in a term whose vote a restart shows",
+            "2 restarts; 2 2 1 follower 1 1; 1 3 - follower 1 1",
+        ),
+        (
+            "a crash leaves the log that a snapshot replaces",
+            "1 1 1 leader 1 111; 3 1 - follower 1 111; 1 2 - follower 1 111; 2 2 2 leader 1 12; \
+             1 2 - follower 2 12; 2 2 2 leader 2 12; \
+             3 2 - follower 1 111; 3 restarts; 3 2 - follower 2 ..1 'snapshot_term':2; \
+             3 2 - follower 2 .. 'snapshot_term':2",
+        ),
     ] {
         let outcomes = judge(script);
         assert!(outcomes[..5].iter().all(|it| it.1 == Outcome::Valid), "{path}: {outcomes:?}");
