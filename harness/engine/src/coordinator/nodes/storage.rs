@@ -4,7 +4,7 @@
 //! faults have hit each node, so that such an exit is attributed to the fault and not reported as a
 //! crash. A memory fault is still reported.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 use cluster::host::guardian::NodeSignal;
 use cluster::net::FaultId;
@@ -22,8 +22,8 @@ const SURVIVAL: Nanos = 2_000_000_000;
 /// The storage faults that a node is exposed to.
 #[derive(Default)]
 pub(super) struct Exposure {
-    /// The active disk faults that hit the latest incarnation; `true` if the hit was an I/O error.
-    hits: BTreeMap<FaultId, bool>,
+    /// The active disk faults that gave the latest incarnation an I/O error.
+    hits: BTreeSet<FaultId>,
     /// The healed fault that gave the latest incarnation an I/O error, until it has survived that.
     healed: Option<FaultId>,
     /// Since when it has answered each health check after that heal.
@@ -94,11 +94,12 @@ impl Nodes {
         self.has_corrupt_files(id) || self.iter().any(|it| it.id == *id && was_hit(&it.exposure))
     }
 
-    /// Records that an active disk fault affected a node.
+    /// Records that an active disk fault affected a node. A stall explains no exit, because a race
+    /// that a slow disk exposes ends in one too.
     pub fn disk_hit(&mut self, hit: &DiskHit, out: &mut Vec<Action>) {
         let Some(node) = self.current(&hit.node, hit.incarnation) else { return };
-        node.exposure.hits.insert(hit.fault, hit.is_error);
         if hit.is_error {
+            node.exposure.hits.insert(hit.fault);
             out.push(Action::Excuse { node: node.id.clone(), incarnation: hit.incarnation });
         }
     }
@@ -113,8 +114,8 @@ impl Nodes {
     ) -> Option<FaultId> {
         let node = self.get_mut(id)?;
         let Exposure { hits, healed, corruption, .. } = &mut node.exposure;
-        if let Some(fault) = hits.keys().next().copied().or(*healed) {
-            node.held_down_by.extend(hits.keys());
+        if let Some(fault) = hits.first().copied().or(*healed) {
+            node.held_down_by.extend(hits.iter());
             out.push(Action::Excuse { node: id.clone(), incarnation });
             return Some(fault);
         }
@@ -138,7 +139,7 @@ impl Node {
     /// Heals a disk fault. A node that got an I/O error from it may have stopped serving, and is
     /// therefore restarted, unless the system promises that it recovers.
     pub(super) fn heal_disk(&mut self, fault: FaultId, out: &mut Vec<Action>) {
-        if self.exposure.hits.remove(&fault) == Some(true) {
+        if self.exposure.hits.remove(&fault) {
             (self.exposure.healed, self.exposure.answers_since) = (Some(fault), None);
             if !self.signals.is_terminating && !self.exposure.recovers {
                 self.signal(NodeSignal::Kill, out);
@@ -180,6 +181,18 @@ mod tests {
         assert_eq!(nodes.release(fault, out).1.len(), 1);
         nodes.exited(&node, 1);
         assert_eq!(nodes.stopped_by_storage(&node, 1, out), None);
+    }
+
+    #[test]
+    fn a_disk_stall_explains_no_exit() {
+        let (mut nodes, [node, ..]) = cluster();
+        let (fault, file) = (FaultId(1), String::new());
+        let hit = DiskHit { node: node.clone(), incarnation: 0, fault, file, is_error: false };
+        nodes.disk_hit(&hit, &mut Vec::new());
+
+        nodes.exited(&node, 0);
+        assert!(!nodes.has_storage_fault(&node));
+        assert_eq!(nodes.stopped_by_storage(&node, 0, &mut Vec::new()), None);
     }
 
     #[test]
