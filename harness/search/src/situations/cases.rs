@@ -113,6 +113,7 @@ const TRUNCATION: &[&str] =
 const OLD_STATE: &[&str] = &["monotonicity: commit-index", "monotonicity: applied-index"];
 const LOG_AFTER_SNAPSHOT: &[&str] = &["log-matching", "snapshot-matching"];
 const READS: &[&str] = &["read-safety", "linearizable: stale-read"];
+const OUTAGE: &[&str] = &["availability"];
 const PROGRESS: &[&str] = &["availability", "liveness"];
 
 /// A staged case has a function of its name in `steering` and in [`reached`], and a case under
@@ -172,7 +173,7 @@ cases! {
     idle_leader "idle-leader" [Compaction(10)] "a leader is idle while a follower is down"
         "A leader sends heartbeats to all followers, and each resets their election timer (Raft paper, 5.2)." => PROGRESS;
     idle_link "idle-link" [] "the link between an idle leader and one follower fails"
-        "A node that hears from a leader grants no vote within the minimum election timeout (Raft dissertation, 4.2.3)." => PROGRESS;
+        "A node that hears from a leader grants no vote within the minimum election timeout (Raft dissertation, 4.2.3)." => &[];
     stale_append "stale-append" [] "entries of a deposed leader arrive late"
         "AppendEntries of a lower term is refused, and its sender steps down (Raft paper, 5.1)." => TRUNCATION;
     stale_request "stale-request" [VOTE] "a vote request of an earlier term arrives late"
@@ -204,7 +205,7 @@ cases! {
     outdated_term "outdated-term" [APPEND, VOTE] "the only node that can win has the lowest term"
         "A node adopts a higher term from any reply, also from a refused pre-vote (Raft paper, 5.1)." => PROGRESS;
     removed_node "removed-node" [Membership] "a node campaigns, unaware of its removal"
-        "A node that hears from a leader grants no vote within the minimum election timeout (Raft dissertation, 4.2.3)." => PROGRESS;
+        "A node that hears from a leader grants no vote within the minimum election timeout (Raft dissertation, 4.2.3)." => &[];
 
     @under_load
     deposed_leader "deposed-leader" [Tolerance, Pauses] "a leader is paused, and resumes in isolation"
@@ -218,21 +219,21 @@ cases! {
     nine_nodes "nine-nodes" [Nodes(9)] "five of nine nodes lose their leader"
         "Any majority can elect a leader and commit entries (Raft paper, 2)." => PROGRESS;
     stable_leader "stable-leader" [HighRate] "a healthy cluster is under a high load"
-        "A leader responds to each request once it has applied it (Raft paper, figure 2)." => PROGRESS;
+        "A leader responds to each request once it has applied it (Raft paper, figure 2)." => &[];
     transfers "transfers" [Transfer] "a healthy cluster transfers its leadership"
-        "After TimeoutNow, the successor campaigns at once, and gets votes despite the leader (Raft dissertation, 3.10 and 4.2.3)." => PROGRESS;
+        "After TimeoutNow, the successor campaigns at once, and gets votes despite the leader (Raft dissertation, 3.10 and 4.2.3)." => &[];
     membership_steps "membership-steps" [Membership, Nodes(5)] "a healthy cluster demotes, promotes and replaces members"
         "A learner gets entries, but has no vote (Raft dissertation, 4.2.1)." => &["election-safety: no-quorum", "commit-safety: no-quorum"];
     leader_sends_only "leader-sends-only" [Tolerance] "a leader can send, but hears one follower at most"
-        "A leader steps down if no majority answers it within an election timeout (Raft dissertation, 6.2)." => PROGRESS;
+        "A leader steps down if no majority answers it within an election timeout (Raft dissertation, 6.2)." => OUTAGE;
     follower_sends_only "follower-sends-only" [Tolerance] "a follower can send, but receives nothing"
-        "With PreVote, a node raises its term only after a majority agrees (Raft dissertation, 9.6)." => PROGRESS;
+        "With PreVote, a node raises its term only after a majority agrees (Raft dissertation, 9.6)." => OUTAGE;
     one_link "one-link" [Tolerance] "the link between the leader and one follower fails"
-        "A node that hears from a leader grants no vote within the minimum election timeout (Raft dissertation, 4.2.3)." => PROGRESS;
+        "A node that hears from a leader grants no vote within the minimum election timeout (Raft dissertation, 4.2.3)." => OUTAGE;
     absent_successor "absent-successor" [Tolerance, Transfer] "leadership is transferred to an isolated node"
-        "A leader aborts a transfer after about an election timeout, and accepts requests again (Raft dissertation, 3.10)." => PROGRESS;
+        "A leader aborts a transfer after about an election timeout, and accepts requests again (Raft dissertation, 3.10)." => OUTAGE;
     disk_error "disk-error" [Tolerance, Durability, Fault(SYNC_ERROR)] "a leader or a follower gets a passing disk error"
         "A node acknowledges only what it has stored, and otherwise stops or recovers (Raft paper, figure 2)." => &["liveness", "durable-before-sent"];
     blocked_disk "blocked-disk" [Tolerance, Fault(DISK_STALL.name)] "the disk of a leader or a follower blocks"
-        "A minority of slow servers need not affect the cluster, so a leader that cannot commit must step down (Raft paper, 2)." => PROGRESS;
+        "A minority of slow servers need not affect the cluster, so a leader that cannot commit must step down (Raft paper, 2)." => OUTAGE;
 }

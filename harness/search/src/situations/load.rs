@@ -340,7 +340,7 @@ pub(crate) fn full_pipeline(load: &mut Load, blocks_replies: bool) {
 pub(crate) fn disk_error(load: &mut Load, is_second: bool) {
     load.only_observe(6);
 
-    // A second error could end the node, and its restart would hide that it was stuck.
+    // A run has one fault. A second could end the node, whose restart would hide that it was stuck.
     let errors = [
         (LEADER, SYNC_ERROR),
         (FOLLOWER, WRITE_ERROR),

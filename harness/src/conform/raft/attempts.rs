@@ -186,7 +186,7 @@ impl Attempts<'_> {
             self.coverage.add(&values);
         }
         let detail = if shown == Shown::Missed { detail } else { detail + &changed };
-        let fix = match unmet.is_some() || self.breaks_rule(&attempt) {
+        let fix = match self.breaks_rule(&attempt) {
             true => format!("See the run's report. It breaks this rule: {}", self.case.rule),
             false => "See the run's report.".to_owned(),
         };
@@ -205,7 +205,10 @@ impl Attempts<'_> {
     fn unmet_expectation(&self, attempt: &Attempt) -> Option<StoredFinding> {
         let Situation { evidence: reason, outcome } = self.situation(&attempt.record).ok()?;
         let is_violation = attempt.verdict.verdict == Overall::Violation;
-        let signature = Signature::new(RAFT_SUITE, self.case.id);
+        let signature = match reached::stall(&attempt.record, self.suite.terms.patience) {
+            Some(_) => Signature::new(RAFT_SUITE, &format!("stall in {}", self.case.id)),
+            None => Signature::new(RAFT_SUITE, self.case.id),
+        };
         (outcome == Outcome::Violated || outcome == Outcome::Stalled && !is_violation)
             .then(|| StoredFinding { signature, reason, ..StoredFinding::default() })
     }
@@ -220,12 +223,19 @@ impl Attempts<'_> {
         !has_other && unmet.iter().all(|it| known.identify(it, "").is_known())
     }
 
-    /// Whether the case's situation has led to a finding that its rule prevents.
+    /// Whether the case's situation has led to a failure that its rule prevents.
     fn breaks_rule(&self, attempt: &Attempt) -> bool {
+        let Ok(Situation { outcome, .. }) = (self.case.reached)(&attempt.record) else {
+            return false;
+        };
+        let is_violation = attempt.verdict.verdict == Overall::Violation;
+
         let findings = judge::causes::findings(&attempt.verdict);
         let is_found =
             |pattern: &&str| findings.iter().any(|it| it.matches(&Signature::from(*pattern)));
-        (self.case.reached)(&attempt.record).is_ok() && self.case.breaches.iter().any(is_found)
+        outcome == Outcome::Violated
+            || outcome == Outcome::Stalled && !is_violation
+            || self.case.breaches.iter().any(is_found)
     }
 
     fn judge(&self, attempt: &Attempt) -> (Shown, Status, String) {
