@@ -102,7 +102,7 @@ impl Skew {
 
     /// The encoding for injected code: since, start, speed (32.32 fixed point), minimum and maximum
     /// offset, step.
-    pub(crate) fn to_words(&self) -> [u64; 6] {
+    pub(crate) fn to_words(self) -> [u64; 6] {
         let [min, max] = [self.offset_min, self.offset_max]
             .map(|offset| offset.clamp(i64::MIN.into(), i64::MAX.into()) as u64);
         let speed = saturate((self.speed() << 32) / BILLION);

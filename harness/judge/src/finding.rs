@@ -142,7 +142,7 @@ impl Finding {
             operations.retain(|it| known.operations.contains(it));
             count += known.count;
         }
-        self.repeats = Some(Repeats { count, operations, ..Repeats::default() });
+        self.repeats = Some(Repeats { count, operations });
     }
 
     fn record(&self) -> FindingRecord {
@@ -156,7 +156,6 @@ impl Finding {
             onset_ns: self.onset_ns,
             time_ns: self.time_ns,
             repeats: self.repeats.clone(),
-            ..FindingRecord::default()
         }
     }
 

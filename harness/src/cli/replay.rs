@@ -300,7 +300,7 @@ fn print_comparison(
 fn measure_rate(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
     let Replay { recorded, scenario, .. } = replay;
     let OutputFlags { out, format, .. } = &arguments.output;
-    let before = judge::stored_verdict(&recorded);
+    let before = judge::stored_verdict(recorded);
     let (wanted, signatures) =
         before.map(|it| (violations(&it), recurrences(&it))).unwrap_or_default();
     let times = arguments.times.unwrap_or(TIMES_DEFAULT);

@@ -167,8 +167,7 @@ pub fn trace(bytes: &[u8]) {
 fn state_lines(bytes: &[u8]) {
     let (node, text) = (NodeId::new("n1"), String::from_utf8_lossy(bytes));
     let (mut deriver, mut fields) = (Deriver::new(node.clone(), 0), Fields::default());
-    let mut supply = checker::invariants::Supply::default();
-    supply.from_states = true;
+    let supply = checker::invariants::Supply { from_states: true, ..Default::default() };
     let mut invariants = Invariants::expecting([node.clone()]).supplied(supply);
 
     let mut seqs = 0..;

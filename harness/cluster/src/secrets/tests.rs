@@ -222,8 +222,8 @@ fn a_compose_service_has_the_secrets_of_its_translation() {
     std::fs::write(&file, "services: { db: { image: a, environment: { DB_PASSWORD: '${OWN_WORD:-${SHARED_WORD}}' } } }").unwrap();
     std::fs::write(file.with_file_name(".env"), r#"SHARED_WORD="plum\$tree""#).unwrap();
 
-    let mut scenario = results::scenario::Settings::default();
-    scenario.system = file.display().to_string();
+    let system = file.display().to_string();
+    let scenario = results::scenario::Settings { system, ..Default::default() };
     assert_eq!(Secrets::of(&scenario, None, None).mask().text("login plum$tree"), "login OMITTED");
 }
 

@@ -27,7 +27,7 @@ impl Survival {
         let [then, now] = [recorded, replayed].map(History::read);
         let same_operations = now.is_same_as(&then);
 
-        let failure = judge::stored_verdict(&recorded).ok();
+        let failure = judge::stored_verdict(recorded).ok();
         let failure = failure.and_then(|it| recurrences(&it).into_iter().next());
         Survival {
             same_operations,

@@ -69,7 +69,6 @@ impl Request {
             targets: Vec::new(),
             roles: Roles::default(),
             params: Default::default(),
-            ..ScriptedFault::default()
         });
         Ok(())
     }

@@ -16,7 +16,7 @@ pub const PACK_ADVICE: &str =
 /// The run's stored verdict. Without one, the run is judged now. If that fails too, the result is a
 /// harness failure, so that the remaining records still get a report.
 pub fn verdict_of(run: &RunDir) -> RunVerdict {
-    let found = judge::stored_verdict(&run);
+    let found = judge::stored_verdict(run);
     found.or_else(|_| judge::run_dir(run, judge::Options::default())).unwrap_or_else(|error| {
         let during = "judging the run again".to_owned();
         let failure = HarnessFailure { during, reason: error.to_string() };

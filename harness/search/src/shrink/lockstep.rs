@@ -567,7 +567,7 @@ fn start_from_run(
         ..one
     };
 
-    let verdict = judge::stored_verdict(&run).map_err(text)?;
+    let verdict = judge::stored_verdict(run).map_err(text)?;
     let violated = match job.launcher.filter {
         Some(filter) => filter.find(run, &verdict),
         None => check.find(&verdict),

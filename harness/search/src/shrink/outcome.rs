@@ -331,8 +331,7 @@ fn render(
     let signature = (!check.cause().is_empty()).then(|| check.masked().to_string());
     let (schedule, binaries) = (job.prepared.schedule_version(), job.prepared.build());
     let mut expect = Expectation::new(violated.to_owned(), signature);
-    expect.evidence =
-        Some(FailureEvidence { failed, runs, schedule, binaries, ..Default::default() });
+    expect.evidence = Some(FailureEvidence { failed, runs, schedule, binaries });
 
     let expect = Some(expect);
     let comments = Vec::from_iter(comments.iter().map(|it| seen::masked(it)));

@@ -180,7 +180,6 @@ impl Script {
             targets,
             roles: Roles::default(),
             params,
-            ..ScriptedFault::default()
         });
     }
 

@@ -199,8 +199,7 @@ mod tests {
 
     /// Events of n1 and n2 as node, time, name, slot or depth, and value.
     fn traces(events: &[(&str, i64, &str, u64, &str)]) -> Traces {
-        let mut setting = Setting::default();
-        setting.nodes = vec!["n1".into(), "n2".into()];
+        let setting = Setting { nodes: vec!["n1".into(), "n2".into()], ..Setting::default() };
         let mut traces = Traces::new(by_name("nakamoto").unwrap(), setting);
         for (seq, &(node, t_ns, ev, number, value)) in (0..).zip(events) {
             let head = Head { v: TRACE_FORMAT, node: node.into(), inc: 0, seq, t_ns, term: 0 };

@@ -102,7 +102,6 @@ impl Partition {
             targets: sides.last().cloned().unwrap_or_default(),
             roles: Roles { leader: nodes.last().cloned(), node: None },
             params: Map::from_iter(params.map(|(name, value)| (name.to_owned(), value))),
-            ..ScriptedFault::default()
         };
 
         PartialSettings {

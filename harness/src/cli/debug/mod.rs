@@ -156,9 +156,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         Format::Text => output::print_line(format!("[pid {thread:5}] {} {text}", seconds(time))),
     });
 
-    let mut request = Request::default();
-    request.at = at;
-    request.before.clone_from(&arguments.before);
+    let mut request = Request { at, before: arguments.before.clone(), ..Request::default() };
     if (arguments.at, &arguments.before, &arguments.syscalls) == (None, &None, &None) {
         let own = finding.filter(|it| it.node.as_ref() == Some(node));
         request.before = own.and_then(|it| it.exit.clone());

@@ -88,8 +88,7 @@ fn is_of_java(location: &str) -> bool {
 }
 
 fn window(nodes: &[usize], at: u64) -> Window {
-    let mut request = Request::default();
-    request.at = at;
+    let request = Request { at, ..Request::default() };
     Window {
         node: nodes[0],
         is_one_node: nodes.len() == 1,

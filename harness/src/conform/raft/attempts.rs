@@ -206,7 +206,7 @@ impl Attempts<'_> {
         let Situation { evidence: reason, outcome } = self.situation(&attempt.record).ok()?;
         let is_violation = attempt.verdict.verdict == Overall::Violation;
         let signature = match reached::stall(&attempt.record, self.suite.terms.patience) {
-            Some(_) => Signature::new(RAFT_SUITE, &format!("stall in {}", self.case.id)),
+            Some(_) => Signature::new(RAFT_SUITE, format!("stall in {}", self.case.id)),
             None => Signature::new(RAFT_SUITE, self.case.id),
         };
         (outcome == Outcome::Violated || outcome == Outcome::Stalled && !is_violation)

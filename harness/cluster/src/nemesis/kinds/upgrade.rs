@@ -65,7 +65,6 @@ pub fn rollout(
                 targets: vec![node],
                 roles: Roles::default(),
                 params: Map::new(),
-                ..ScriptedFault::default()
             };
             faults.push((script, kind));
         }

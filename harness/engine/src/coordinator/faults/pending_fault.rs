@@ -487,7 +487,6 @@ mod tests {
             targets: vec!["@node".into()],
             roles: Roles::default(),
             params: Map::new(),
-            ..ScriptedFault::default()
         };
         PendingFault::scripted(script, kind, 0)
     }

@@ -331,7 +331,7 @@ mod tests {
             let mut manifest = manifest();
             manifest.recovery = Some(recovery(&vec!["why"; unmet.len()], 30, 600, 0));
             manifest.internal.service.unmet = unmet.to_vec();
-            manifest.internal.service.lagging = lagging.iter().map(|it| NodeId::new(it)).collect();
+            manifest.internal.service.lagging = lagging.iter().map(NodeId::new).collect();
             liveness(&manifest)
         };
         let one = check(&[LaggingReplica], &["n3"]);

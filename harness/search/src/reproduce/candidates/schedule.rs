@@ -151,7 +151,6 @@ impl Candidates {
             targets: fault.targets.iter().filter_map(node).collect(),
             roles: Roles { leader: fault.leader.as_ref().and_then(node), node: None },
             params,
-            ..ScriptedFault::default()
         }
     }
 }

@@ -186,7 +186,7 @@ impl Sessions {
 }
 
 fn statement(at: Duration, by: Option<Access>) -> ScriptedStatement {
-    ScriptedStatement { at: Span(at), by, ..ScriptedStatement::default() }
+    ScriptedStatement { at: Span(at), by }
 }
 
 /// Draws how each micro-operation finds its row. The last time is that of the commit.

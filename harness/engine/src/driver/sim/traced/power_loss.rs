@@ -12,13 +12,12 @@ use super::limits::FOLDER;
 const LISTED_MAX: usize = 8;
 
 pub(super) fn evidence(loss: &tracer::PowerLoss) -> PowerLoss {
-    let mut evidence = PowerLoss::default();
-    evidence.model = if loss.needs_posix { DiskModel::Posix } else { DiskModel::Ext4Xfs };
-    evidence.lost = listed(&loss.files, "files", describe);
-    evidence.lost.extend(listed(&loss.operations, "directory operations", String::clone));
-    evidence.not_covered =
+    let model = if loss.needs_posix { DiskModel::Posix } else { DiskModel::Ext4Xfs };
+    let mut lost = listed(&loss.files, "files", describe);
+    lost.extend(listed(&loss.operations, "directory operations", String::clone));
+    let not_covered =
         listed(&loss.not_covered, "files", |(path, why)| format!("{} ({why})", path.display()));
-    evidence
+    PowerLoss { model, lost, not_covered }
 }
 
 fn describe(FileLoss { path, ranges, size_before, size_after, .. }: &FileLoss) -> String {
