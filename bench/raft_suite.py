@@ -9,7 +9,7 @@ from measure import cached, output
 PAGE = Path(__file__).resolve().parent.parent / "docs/evidence/bugs.md"
 MARKER = "<!-- The rest is generated: bench/raft_suite.py WHITEWATER DIR -->\n"
 SYSTEMS = ["raft", "etcd-raft", "hashicorp-raft", "openraft", "raft-rs", "pysyncobj", "ratis"]
-CELLS = {"pass": "held", "fail": "**failed**", "not-offered": "skipped", "not-reached": "inconclusive"}
+CELLS = {"pass": "held", "fail": "**failed**", "known": "**failed**", "not-offered": "skipped", "not-reached": "inconclusive"}
 
 
 def rows(whitewater: str, directory: Path, system: str) -> dict[str, dict[str, str]]:

@@ -18,6 +18,14 @@ type command struct {
 	Request *ww.Request `json:"request"`
 }
 
+// transitions maps the option conf_change to the library's ways into and out of a joint configuration.
+var transitions = map[string]raftpb.ConfChangeTransition{
+	"auto":     raftpb.ConfChangeTransitionAuto,
+	"v1":       raftpb.ConfChangeTransitionAuto,
+	"implicit": raftpb.ConfChangeTransitionJointImplicit,
+	"explicit": raftpb.ConfChangeTransitionJointExplicit,
+}
+
 // confirmedRead is a read index, with the term of the leader that confirmed it.
 type confirmedRead struct {
 	raft.ReadState
@@ -31,13 +39,13 @@ func (n *node) Request(request *ww.Request) {
 		status := n.raft.BasicStatus()
 		request.Reply(ww.Status(role(status.RaftState), get(status.Term), n.name(status.Lead), get(status.Commit), n.applied))
 	case "read":
-		n.accept(request, n.followerReads, n.propose)
+		n.steadyInput(n.events.term, func() { n.accept(request, n.followerReads, n.propose) })
 	case "write", "cas":
-		n.accept(request, n.forwarding, n.propose)
+		n.steadyInput(n.events.term, func() { n.accept(request, n.forwarding, n.propose) })
 	case "transfer_leader":
-		n.accept(request, false, n.transferLeader)
+		n.input(func() { n.accept(request, n.forwarding, n.transferLeader) })
 	case "change_members":
-		n.accept(request, false, n.changeMembers)
+		n.input(func() { n.accept(request, false, n.changeMembers) })
 	default:
 		request.Reply(ww.Error(ww.NotSupported, "unknown type "+request.Type))
 	}
@@ -45,14 +53,12 @@ func (n *node) Request(request *ww.Request) {
 
 // accept handles a request on the leader, or on a follower that can forward it.
 func (n *node) accept(request *ww.Request, mayForward bool, handle func(*ww.Request)) {
-	n.input(func() {
-		status := n.raft.BasicStatus()
-		if status.RaftState == raft.StateLeader || mayForward && status.Lead != raft.None {
-			handle(request)
-		} else {
-			request.Reply(ww.NotLeader(n.name(status.Lead)))
-		}
-	})
+	status := n.raft.BasicStatus()
+	if status.RaftState == raft.StateLeader || mayForward && status.Lead != raft.None {
+		handle(request)
+	} else {
+		request.Reply(ww.NotLeader(n.name(status.Lead)))
+	}
 }
 
 func (n *node) propose(request *ww.Request) {
@@ -100,8 +106,8 @@ func (n *node) answerReads() {
 }
 
 func (n *node) transferLeader(request *ww.Request) {
-	if n.transfer != nil || !slices.Contains(n.members.Voters, n.id(request.Transferee)) {
-		request.Reply(ww.Error(ww.Unavailable, "a transfer is in progress, or the target is not a voter"))
+	if n.transfer != nil {
+		request.Reply(ww.Error(ww.Unavailable, "a transfer is in progress"))
 		return
 	}
 	n.transfer = request
@@ -118,17 +124,16 @@ func (n *node) transferLeader(request *ww.Request) {
 func (n *node) changeMembers(request *ww.Request) {
 	changes := n.changesFor(request)
 	busy := ww.Error(ww.Unavailable, "a change may be in progress")
-	if len(changes) == 0 {
-		unapplied := n.events.log[n.applied+1-n.events.log[0].Index:]
-		if n.isJoint() || slices.ContainsFunc(unapplied, func(entry ww.Entry) bool { return entry.Kind == "cfg" }) {
-			request.Reply(busy)
-		} else {
-			request.Reply(ww.Reply{"type": "change_members_ok"})
-		}
+	if (len(changes) == 0 || n.serializesChanges) && (n.isJoint() || n.hasUnappliedChange()) {
+		request.Reply(busy)
 		return
 	}
-	change := &raftpb.ConfChangeV2{Changes: ww.Must(raftpb.ConfChangesFromString(strings.Join(changes, " ")))}
-	if err := n.raft.ProposeConfChange(change); err != nil {
+	if len(changes) == 0 {
+		request.Reply(ww.Reply{"type": "change_members_ok"})
+		return
+	}
+
+	if err := n.raft.ProposeConfChange(n.confChange(changes)); err != nil {
 		request.Reply(ww.Error(ww.Unavailable, err.Error()))
 		return
 	}
@@ -138,6 +143,26 @@ func (n *node) changeMembers(request *ww.Request) {
 	} else {
 		request.Reply(busy)
 	}
+}
+
+func (n *node) confChange(changes []string) raftpb.ConfChangeI {
+	parsed, transition := ww.Must(raftpb.ConfChangesFromString(strings.Join(changes, " "))), transitions[n.transition]
+	if n.transition == "v1" && len(parsed) == 1 {
+		return singleChange(parsed[0])
+	}
+	return &raftpb.ConfChangeV2{Changes: parsed, Transition: field(&transition)}
+}
+
+// leaveJoint proposes the end of a joint configuration, whichever leader has begun it.
+func (n *node) leaveJoint() {
+	if n.raft.BasicStatus().RaftState == raft.StateLeader && n.isJoint() && !n.hasUnappliedChange() {
+		_ = n.raft.ProposeConfChange(&raftpb.ConfChangeV2{}) // The next tick repeats a dropped proposal.
+	}
+}
+
+func (n *node) hasUnappliedChange() bool {
+	unapplied := n.events.log[n.applied+1-n.events.log[0].Index:]
+	return slices.ContainsFunc(unapplied, func(entry ww.Entry) bool { return entry.Kind == "cfg" })
 }
 
 // changesFor returns the difference to a target configuration, for raftpb.ConfChangesFromString.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"time"
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
@@ -38,20 +39,31 @@ type node struct {
 	asyncStorage bool
 	atomicWrites bool
 	// While blocked on a sync, the node queues its inputs.
-	blocked bool
-	inputs  []func()
-	running bool
+	blocked       bool
+	inputs        []input
+	running       bool
+	batchesInputs bool
+	// unapplied holds the MsgStorageApply messages that wait for up to applyDelay each.
+	unapplied  messageList
+	applyDelay time.Duration
 
 	state           state
 	applied         uint64
 	members         *raftpb.ConfState
 	snapshotEntries uint64
 	snapshotting    bool
+	renewsSnapshots bool
 
 	// Whether a follower takes writes and reads, and whether some snapshots fail to be sent.
 	forwarding, followerReads, snapshotFailures bool
 	// readMode is the trace's word for the library's ReadOnlyOption.
 	readMode string
+	// transition is the value of the option conf_change.
+	transition string
+	// If serializesChanges, the adapter validates membership changes in place of the library.
+	serializesChanges bool
+	// forgotAt is the time of the start, or of the last call of ForgetLeader.
+	forgotAt time.Duration
 
 	// waiting holds proposals and reads by a name that is unique in the run.
 	waiting  map[string]*ww.Request
@@ -65,7 +77,7 @@ type node struct {
 func main() {
 	ww.Run(ww.Description{
 		Version:  version,
-		Features: []string{"status", "leader-hint", "trace", "transfer", "membership", "late-sync"},
+		Features: []string{"status", "leader-hint", "trace", "transfer", "membership", "late-sync", "disk-errors"},
 	}, start)
 }
 
@@ -73,17 +85,26 @@ func start(host *ww.Node) ww.Handler {
 	rand.Reader = host.Entropy // The source of the library's election timeouts.
 	n := &node{
 		Node: host, names: host.Nodes(), storage: raft.NewMemoryStorage(),
-		asyncStorage:     ww.Option(host.Launch, "async_storage", false),
-		atomicWrites:     ww.Option(host.Launch, "atomic_writes", true),
-		snapshotEntries:  max(ww.Option[uint64](host.Launch, "snapshot_entries", 1000), 1),
-		forwarding:       ww.Option(host.Launch, "forwarding", false),
-		followerReads:    ww.Option(host.Launch, "follower_reads", false),
-		snapshotFailures: ww.Option(host.Launch, "snapshot_failures", false),
-		readMode:         "index",
-		state:            state{Values: ww.Store{}}, waiting: map[string]*ww.Request{},
+		asyncStorage:      ww.Option(host.Launch, "async_storage", false),
+		atomicWrites:      ww.Option(host.Launch, "atomic_writes", true),
+		snapshotEntries:   max(ww.Option[uint64](host.Launch, "snapshot_entries", 1000), 1),
+		forwarding:        ww.Option(host.Launch, "forwarding", false),
+		followerReads:     ww.Option(host.Launch, "follower_reads", false),
+		snapshotFailures:  ww.Option(host.Launch, "snapshot_failures", false),
+		batchesInputs:     ww.Option(host.Launch, "batch_inputs", false),
+		applyDelay:        ww.Milliseconds(ww.Option[int64](host.Launch, "apply_delay_ms", 0)),
+		renewsSnapshots:   ww.Option(host.Launch, "renew_snapshots", true),
+		transition:        ww.Option(host.Launch, "conf_change", "auto"),
+		serializesChanges: !ww.Option(host.Launch, "validate_conf_changes", true),
+		forgotAt:          host.Now(),
+		readMode:          "index",
+		state:             state{Values: ww.Store{}}, waiting: map[string]*ww.Request{},
 	}
 	if ww.Option(n.Launch, "lease_reads", false) {
 		n.readMode = "lease"
+	}
+	if _, isKnown := transitions[n.transition]; !isKnown {
+		ww.Misconfigured(errors.New("option conf_change: expected auto, v1, implicit or explicit"))
 	}
 
 	var peers []raft.Peer
@@ -109,7 +130,16 @@ func start(host *ww.Node) ww.Handler {
 	n.events = newEvents(n)
 	n.reportState()
 	n.run()
-	n.Every(ww.Milliseconds(n.Timing.Heartbeat)/ticksPerHeartbeat, func() { n.input(n.raft.Tick) })
+	n.Every(ww.Milliseconds(n.Timing.Heartbeat)/ticksPerHeartbeat, func() {
+		n.input(n.raft.Tick)
+		if n.transition == "explicit" {
+			n.input(n.leaveJoint)
+		}
+	})
+	n.watchCauses()
+	if ww.Option(n.Launch, "hints", false) {
+		n.scheduleHint()
+	}
 	return n
 }
 
@@ -123,7 +153,11 @@ func (n *node) config() *raft.Config {
 		MaxCommittedSizePerReady: math.MaxUint64,
 		PreVote:                  ww.Option(n.Launch, "pre_vote", true),
 		CheckQuorum:              ww.Option(n.Launch, "check_quorum", true),
-		AsyncStorageWrites:       n.asyncStorage, DisableProposalForwarding: !n.forwarding, StepDownOnRemoval: true,
+		AsyncStorageWrites:       n.asyncStorage,
+		StepDownOnRemoval:        ww.Option(n.Launch, "step_down_on_removal", true),
+
+		DisableProposalForwarding:   !n.forwarding,
+		DisableConfChangeValidation: n.serializesChanges,
 	}
 
 	if limit := ww.Option[uint64](n.Launch, "max_bytes", 0); limit > 0 {
@@ -132,7 +166,7 @@ func (n *node) config() *raft.Config {
 		config.MaxUncommittedEntriesSize = uncommittedFactor * limit
 	}
 	if n.readMode == "lease" {
-		config.ReadOnlyOption = raft.ReadOnlyLeaseBased
+		config.ReadOnlyOption, config.CheckQuorum = raft.ReadOnlyLeaseBased, true
 	}
 	return config
 }

@@ -20,7 +20,12 @@ type peerBody struct {
 // Message implements ww.Handler.
 func (n *node) Message(_ string, body json.RawMessage) {
 	message := unmarshal(ww.Decode[peerBody](body).Raft, new(raftpb.Message))
-	n.input(func() { n.step(message) })
+	switch get(message.Type) {
+	case raftpb.MsgApp, raftpb.MsgAppResp, raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp:
+		n.steadyInput(get(message.Term), func() { n.step(message) })
+	default:
+		n.input(func() { n.step(message) })
+	}
 }
 
 func (n *node) step(message *raftpb.Message) {
@@ -33,10 +38,10 @@ func (n *node) send(message *raftpb.Message) {
 	to, messageType := get(message.To), get(message.Type)
 	if messageType == raftpb.MsgSnap && n.snapshotFailures && n.Rand.IntN(2) == 0 {
 		// etcd's transport makes these two reports if it cannot send a snapshot.
-		n.inputs = append(n.inputs, func() {
+		n.inputs = append(n.inputs, input{call: func() {
 			n.raft.ReportUnreachable(to)
 			n.raft.ReportSnapshot(to, raft.SnapshotFailure)
-		})
+		}})
 		return
 	}
 
@@ -47,7 +52,9 @@ func (n *node) send(message *raftpb.Message) {
 	})
 	if messageType == raftpb.MsgSnap {
 		// After this report the leader probes the follower, and so detects a lost snapshot.
-		n.inputs = append(n.inputs, func() { n.raft.ReportSnapshot(to, raft.SnapshotFinish) })
+		n.After(n.randomDelay(ww.Milliseconds(n.Timing.Heartbeat)), func() {
+			n.input(func() { n.raft.ReportSnapshot(to, raft.SnapshotFinish) })
+		})
 	}
 }
 

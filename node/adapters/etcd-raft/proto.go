@@ -29,6 +29,10 @@ func pointer[T any](field *T) *T {
 // field is the inverse of pointer.
 func field[T any](value *T) *T { return value }
 
+func singleChange(change *raftpb.ConfChangeSingle) *raftpb.ConfChange {
+	return &raftpb.ConfChange{Type: change.Type, NodeId: change.NodeId}
+}
+
 func marshal(message proto.Message) []byte {
 	return ww.Must(proto.MarshalOptions{Deterministic: true}.Marshal(message))
 }

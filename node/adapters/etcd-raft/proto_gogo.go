@@ -20,6 +20,10 @@ func pointer[T any](field T) *T { return &field }
 
 func field[T any](value *T) T { return *value }
 
+func singleChange(change raftpb.ConfChangeSingle) *raftpb.ConfChange {
+	return &raftpb.ConfChange{Type: change.Type, NodeID: change.NodeID}
+}
+
 func marshal(message *raftpb.Message) []byte { return ww.Must(message.Marshal()) }
 
 func unmarshal[T interface{ Unmarshal([]byte) error }](data []byte, message T) T {

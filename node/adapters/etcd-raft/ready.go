@@ -7,10 +7,35 @@ import (
 	ww "etcd-raft/whitewater"
 )
 
-// input queues a call into the library. Each call gets its own Ready, so the trace sees every transition.
-func (n *node) input(call func()) {
-	n.inputs = append(n.inputs, call)
+// input is a call into the library.
+type input struct {
+	call func()
+	// In steadyTerm, once its leader is known, the call changes no role, term or vote.
+	steadyTerm uint64
+}
+
+// input queues a call that gets its own Ready, so that the trace sees every transition.
+func (n *node) input(call func()) { n.steadyInput(0, call) }
+
+// steadyInput queues a call that may share a Ready with others of its term.
+func (n *node) steadyInput(term uint64, call func()) {
+	n.inputs = append(n.inputs, input{call, term})
 	n.run()
+}
+
+// callNext makes the next call, and those that may share its Ready.
+func (n *node) callNext() {
+	isSteady := func() bool {
+		return n.batchesInputs && n.inputs[0].steadyTerm == n.events.term && n.raft.BasicStatus().Lead != raft.None
+	}
+	for isBatch := isSteady(); ; {
+		next := n.inputs[0]
+		n.inputs = n.inputs[1:]
+		next.call()
+		if !isBatch || len(n.inputs) == 0 || !isSteady() {
+			return
+		}
+	}
 }
 
 // run handles Readys and inputs until none is left or the node blocks on a sync.
@@ -31,9 +56,7 @@ func (n *node) run() {
 		if len(n.inputs) == 0 {
 			return
 		}
-		next := n.inputs[0]
-		n.inputs = n.inputs[1:]
-		next()
+		n.callNext()
 	}
 }
 
@@ -102,10 +125,17 @@ func (n *node) dispatch(messages messageList) (afterSync messageList) {
 		case raft.LocalAppendThread:
 			afterSync = message.Responses
 		case raft.LocalApplyThread:
-			n.apply(message.Entries)
-			n.dispatch(message.Responses)
+			n.unapplied = append(n.unapplied, message)
+			if n.applyDelay == 0 {
+				n.applyQueued()
+			} else {
+				n.After(n.randomDelay(n.applyDelay), func() {
+					n.applyQueued()
+					n.run()
+				})
+			}
 		case n.id(n.ID):
-			n.inputs = append(n.inputs, func() { n.step(pointer(message)) })
+			n.inputs = append(n.inputs, input{call: func() { n.step(pointer(message)) }})
 		default:
 			n.send(pointer(message))
 		}
@@ -113,8 +143,19 @@ func (n *node) dispatch(messages messageList) (afterSync messageList) {
 	return afterSync
 }
 
+// applyQueued does one step of the apply thread, which does not wait for the append thread.
+func (n *node) applyQueued() {
+	message := n.unapplied[0]
+	n.unapplied = n.unapplied[1:]
+	n.apply(message.Entries)
+	n.dispatch(message.Responses)
+}
+
 func (n *node) apply(entries entryList) {
 	for _, entry := range entries {
+		if get(entry.Index) <= n.applied {
+			continue // A snapshot has overtaken the entry.
+		}
 		n.applied = get(entry.Index)
 		traced := n.events.entry(n.applied)
 		n.state.Chain = traced.Chain
@@ -140,5 +181,7 @@ func (n *node) applyChange(change raftpb.ConfChangeI) {
 	n.members = n.raft.ApplyConfChange(change)
 	n.state.MembersIndex = n.applied
 	n.events.members()
-	n.reportState()
+	if !n.asyncStorage || !n.blocked { // Otherwise the library is ahead of the mirror.
+		n.reportState()
+	}
 }

@@ -130,7 +130,7 @@ func (n *node) restore(snapshot *raftpb.Snapshot) {
 func (n *node) takeSnapshotIfDue() {
 	compacted := ww.Must(n.storage.FirstIndex()) - 1
 	// A node rejects a snapshot that does not list it, so a new member needs a new snapshot.
-	isOutdated := compacted > 0 && n.state.MembersIndex > compacted && n.snapshotLacksMember()
+	isOutdated := n.renewsSnapshots && compacted > 0 && n.state.MembersIndex > compacted && n.snapshotLacksMember()
 	if n.snapshotting || (n.applied-compacted < n.snapshotEntries && !isOutdated) {
 		return
 	}
@@ -143,9 +143,12 @@ func (n *node) takeSnapshotIfDue() {
 }
 
 func (n *node) snapshotLacksMember() bool {
-	_, _, old := metadata(n.storedSnapshot())
-	listed := slices.Concat(old.Voters, old.Learners, old.VotersOutgoing)
 	return slices.ContainsFunc(slices.Concat(n.members.Voters, n.members.Learners), func(id uint64) bool {
-		return !slices.Contains(listed, id)
+		return !lists(n.storedSnapshot(), id)
 	})
+}
+
+func lists(snapshot *raftpb.Snapshot, id uint64) bool {
+	_, _, members := metadata(snapshot)
+	return slices.Contains(slices.Concat(members.Voters, members.Learners, members.VotersOutgoing), id)
 }

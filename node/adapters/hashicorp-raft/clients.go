@@ -24,8 +24,7 @@ func (n *node) handle(request *ww.Request) ww.Reply {
 	case "read":
 		return n.read(request)
 	case "write", "cas":
-		reply, _ := n.propose(request)
-		return reply
+		return n.propose(request)
 	case "transfer_leader":
 		return n.transferLeader(request.Transferee)
 	case "change_members":
@@ -34,23 +33,26 @@ func (n *node) handle(request *ww.Request) ww.Reply {
 	return ww.Error(ww.NotSupported, "unknown type "+request.Type)
 }
 
-func (n *node) propose(request *ww.Request) (reply ww.Reply, isApplied bool) {
+func (n *node) propose(request *ww.Request) ww.Reply {
 	future := n.raft.Apply(ww.Encode(request), enqueueTimeout)
 	if err := future.Error(); err != nil {
-		return n.failure(err), false
+		return n.failure(err)
 	}
-	return future.Response().(ww.Reply), true
+	return future.Response().(ww.Reply)
 }
 
 // read may bypass the log, but only once the state machine has all entries of earlier terms.
 func (n *node) read(request *ww.Request) ww.Reply {
+	if !n.verifiedReads && !n.leaseReads {
+		return n.propose(request)
+	}
+
 	term := n.term()
-	if !n.verifiedReads && !n.leaseReads || n.servedTerm.Load() != term {
-		reply, isApplied := n.propose(request)
-		if isApplied && n.term() == term {
-			n.servedTerm.Store(term)
+	if n.servedTerm.Load() != term {
+		if err := n.raft.Barrier(enqueueTimeout).Error(); err != nil {
+			return n.failure(err)
 		}
-		return reply
+		n.servedTerm.Store(term)
 	}
 
 	if !n.leaseReads {
@@ -59,7 +61,7 @@ func (n *node) read(request *ww.Request) ww.Reply {
 		}
 	}
 	reply := n.machine.read(request.Key)
-	if n.raft.State() != raft.Leader || n.term() != term {
+	if n.leaseReads && n.raft.State() != raft.Leader || n.term() != term {
 		return ww.NotLeader(n.leader())
 	}
 	return reply
@@ -105,9 +107,6 @@ func (n *node) failure(err error) ww.Reply {
 func (n *node) transferLeader(to string) ww.Reply {
 	if n.raft.State() != raft.Leader {
 		return ww.NotLeader(n.leader())
-	}
-	if !slices.Contains(n.members().voters, to) {
-		return ww.Error(ww.Unavailable, "the target is not a voter")
 	}
 	if to != n.events.launch.ID {
 		if err := n.raft.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(to)).Error(); err != nil {

@@ -38,6 +38,8 @@ type events struct {
 	members members
 	// The nodes that granted this node their vote, by term.
 	granted map[uint64][]string
+	// The terms of the pending AppendEntries requests, by their last entry.
+	requestTerms sync.Map
 }
 
 // newEvents traces the recovered state.
@@ -80,8 +82,8 @@ func (e *events) committed(index uint64) {
 	}
 }
 
-// stored traces entries that were added to the log and are durable.
-func (e *events) stored(entries []*entry) {
+// stored traces entries that were added to the log and are durable. last is the library's last one.
+func (e *events) stored(entries []*entry, last *raft.Log) {
 	if e == nil {
 		return // The cluster's first entry is written before the node starts.
 	}
@@ -93,9 +95,8 @@ func (e *events) stored(entries []*entry) {
 		e.committed(e.library.Load().CommitIndex())
 	}
 	fields := ww.Fields{"src": e.leader, "ents": entriesOf(entries)}
-	if e.role != "leader" {
-		// The library stores a request's term before its entries.
-		fields["request_term"] = e.term
+	if term, isRequested := e.requestTerms.Load(last); isRequested {
+		fields["request_term"] = term
 	}
 	e.trace.Event(e.term, "append", fields)
 	for _, entry := range entries {
@@ -151,6 +152,15 @@ func (e *events) valueSaved(key string, j *journal) {
 	}
 }
 
+// voteTorn traces the durable vote after the library has failed to save its candidate. The previous
+// candidate is then paired with the new term.
+func (e *events) voteTorn(j *journal) {
+	e.mutex.Lock()
+	defer e.mutex.Unlock()
+	e.voteTerm = j.number(keyVoteTerm)
+	e.trace.Event(e.term, "hard", ww.Fields{"vote": e.voteOf(e.term)})
+}
+
 func (e *events) voted(term uint64, candidate string, granted, pre bool, lastIndex, lastTerm uint64) {
 	e.trace.Event(term, "vote", ww.Fields{
 		"cand": candidate, "granted": granted, "pre": pre,
@@ -166,6 +176,9 @@ func (e *events) observed(observation *raft.Observation, j *journal) bool {
 		defer e.mutex.Unlock()
 		e.leader = string(data.LeaderID)
 	case raft.RaftState:
+		if data == raft.Shutdown {
+			break // The main loop keeps its role until it notices.
+		}
 		j.mutex.Lock()
 		index, term := j.end()
 		j.mutex.Unlock()
@@ -214,7 +227,7 @@ func kind(log *raft.Log) string {
 	switch log.Type {
 	case raft.LogCommand:
 		return "cmd"
-	case raft.LogNoop:
+	case raft.LogNoop, raft.LogBarrier:
 		return "noop"
 	case raft.LogConfiguration:
 		return "cfg"

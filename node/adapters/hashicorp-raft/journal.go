@@ -3,6 +3,9 @@ package main
 import (
 	"cmp"
 	"encoding/binary"
+	"fmt"
+	"os"
+	"path/filepath"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -13,9 +16,15 @@ import (
 // journal is the library's LogStore and StableStore: an append-only file with one JSON record per
 // line, and the resulting state in memory.
 type journal struct {
-	mutex  sync.Mutex
-	file   *ww.Journal[*record]
+	mutex sync.Mutex
+	file  *os.File
+	// size is the length of the file's durable records.
+	size   int64
 	events *events
+	// A monotonic log refuses gaps, as raft-wal does.
+	isMonotonic bool
+	// The commit index that was stored with the latest entries, and the one for the next.
+	commit, stagedCommit uint64
 
 	values      map[string][]byte
 	logs        map[uint64]*entry
@@ -38,20 +47,35 @@ type record struct {
 	Key    string     `json:"key,omitempty"`
 	Value  []byte     `json:"value,omitempty"`
 	Store  []*entry   `json:"store,omitempty"`
+	Commit uint64     `json:"commit,omitempty"`
 	Delete *[2]uint64 `json:"delete,omitempty"`
 }
 
 func openJournal(launch *ww.Launch) *journal {
 	j := &journal{values: map[string][]byte{}, logs: map[uint64]*entry{}}
-	j.file = ww.OpenJournal(launch, "journal", j.take)
+	j.isMonotonic = ww.Option(launch, "monotonic_log", false)
+	// The helper only recovers the file, because it would exit on a failed write.
+	ww.OpenJournal(launch, "journal", j.take)
+	j.file = ww.Must(os.OpenFile(filepath.Join(launch.DataDir, "journal"), os.O_WRONLY|os.O_APPEND, 0))
+	j.size = ww.Must(j.file.Stat()).Size()
 	return j
 }
 
-// save makes a record durable.
-func (j *journal) save(record *record) {
-	j.file.Append(record)
-	j.file.Sync()
+// save makes a record durable, or rolls it back.
+func (j *journal) save(record *record) error {
+	line := append(ww.Encode(record), '\n')
+	_, err := j.file.Write(line)
+	if err == nil {
+		err = j.file.Sync()
+	}
+	if err != nil {
+		ww.Check(j.file.Truncate(j.size))
+		return err
+	}
+
+	j.size += int64(len(line))
 	j.take(record)
+	return nil
 }
 
 // take applies a record to the in-memory state.
@@ -59,6 +83,7 @@ func (j *journal) take(record *record) {
 	if record.Key != "" {
 		j.values[record.Key] = record.Value
 	}
+	j.commit = cmp.Or(record.Commit, j.commit)
 	for _, entry := range record.Store {
 		index := entry.Log.Index
 		j.logs[index] = entry
@@ -142,26 +167,56 @@ func (j *journal) StoreLog(log *raft.Log) error { return j.StoreLogs([]*raft.Log
 func (j *journal) StoreLogs(logs []*raft.Log) error {
 	j.mutex.Lock()
 	defer j.mutex.Unlock()
+	if j.isMonotonic && j.last > 0 && logs[0].Index != j.last+1 {
+		return fmt.Errorf("entry %d does not follow entry %d", logs[0].Index, j.last)
+	}
+
 	entries := make([]*entry, 0, len(logs))
 	before := j.chain(logs[0].Index - 1)
 	for _, log := range logs {
 		before = ww.Entry{Chain: before}.Next(log.Term, kind(log), log.Data).Chain
 		entries = append(entries, &entry{Log: *log, Chain: before})
 	}
-	j.save(&record{Store: entries})
-	j.events.stored(entries)
+	if err := j.save(&record{Store: entries, Commit: j.stagedCommit}); err != nil {
+		return err
+	}
+	j.events.stored(entries, logs[len(logs)-1])
 	return nil
 }
 
-// DeleteRange implements raft.LogStore. It truncates a conflicting suffix, or compacts a prefix
-// that a snapshot covers.
+// IsMonotonic implements raft.MonotonicLogStore.
+func (j *journal) IsMonotonic() bool { return j.isMonotonic }
+
+// StageCommitIndex implements raft.CommitTrackingLogStore.
+func (j *journal) StageCommitIndex(index uint64) error {
+	j.mutex.Lock()
+	defer j.mutex.Unlock()
+	j.stagedCommit = index
+	return nil
+}
+
+// GetCommitIndex implements raft.CommitTrackingLogStore.
+func (j *journal) GetCommitIndex() (uint64, error) {
+	j.mutex.Lock()
+	defer j.mutex.Unlock()
+	return min(j.commit, j.last), nil
+}
+
+// DeleteRange implements raft.LogStore. It truncates a conflicting suffix, compacts a prefix that a
+// snapshot covers, or empties a monotonic log after a snapshot.
 func (j *journal) DeleteRange(first, last uint64) error {
 	j.mutex.Lock()
 	defer j.mutex.Unlock()
-	cutsEnd := last >= j.last && (first > j.first || first > j.snapshot.index)
-	j.save(&record{Delete: &[2]uint64{first, last}})
+	from := first
+	if first <= j.first {
+		from = max(first, j.snapshot.index+1)
+	}
+	cutsEnd := last >= j.last && from <= j.last
+	if err := j.save(&record{Delete: &[2]uint64{first, last}}); err != nil {
+		return err
+	}
 	if cutsEnd {
-		j.events.truncated(first, j.members())
+		j.events.truncated(from, j.members())
 	}
 	return nil
 }
@@ -170,7 +225,12 @@ func (j *journal) DeleteRange(first, last uint64) error {
 func (j *journal) Set(key, value []byte) error {
 	j.mutex.Lock()
 	defer j.mutex.Unlock()
-	j.save(&record{Key: string(key), Value: value})
+	if err := j.save(&record{Key: string(key), Value: value}); err != nil {
+		if string(key) == keyVoteCandidate {
+			j.events.voteTorn(j)
+		}
+		return err
+	}
 	j.events.valueSaved(string(key), j)
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
 	"sync"
 	"sync/atomic"
 
@@ -21,9 +22,26 @@ type machine struct {
 	state state
 }
 
+// batchingMachine is the machine as a raft.BatchingFSM.
+type batchingMachine struct{ *machine }
+
+// ApplyBatch implements raft.BatchingFSM.
+func (m batchingMachine) ApplyBatch(logs []*raft.Log) []any {
+	replies := make([]any, len(logs))
+	for i, log := range logs {
+		if log.Type == raft.LogCommand {
+			replies[i] = m.Apply(log)
+		} else {
+			m.StoreConfiguration(log.Index, raft.DecodeConfiguration(log.Data))
+		}
+	}
+	return replies
+}
+
 // state is the content of a snapshot.
 type state struct {
-	// Chain is the chain hash of the last entry applied.
+	// The index and chain hash of the last entry applied.
+	Index  uint64   `json:"index"`
 	Chain  string   `json:"chain"`
 	Values ww.Store `json:"values"`
 }
@@ -35,7 +53,7 @@ func (m *machine) Apply(log *raft.Log) any {
 	reply := m.state.Values.Apply(request)
 	m.mutex.Unlock()
 	m.journal.mutex.Lock()
-	m.state.Chain = m.journal.chain(log.Index)
+	m.state.Index, m.state.Chain = log.Index, m.journal.chain(log.Index)
 	m.journal.mutex.Unlock()
 	m.events.applied(ww.Entry{Index: log.Index, Term: log.Term, Chain: m.state.Chain}, request, reply)
 	return reply
@@ -50,7 +68,7 @@ func (m *machine) read(key json.RawMessage) ww.Reply {
 // StoreConfiguration implements raft.ConfigurationStore.
 func (m *machine) StoreConfiguration(index uint64, _ raft.Configuration) {
 	m.journal.mutex.Lock()
-	m.state.Chain = m.journal.chain(index)
+	m.state.Index, m.state.Chain = index, m.journal.chain(index)
 	m.journal.mutex.Unlock()
 	m.events.mutex.Lock()
 	defer m.events.mutex.Unlock()
@@ -59,8 +77,15 @@ func (m *machine) StoreConfiguration(index uint64, _ raft.Configuration) {
 
 // Snapshot implements raft.FSM.
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
-	text, err := json.Marshal(m.state)
-	return frozen(text), err
+	m.journal.mutex.Lock()
+	defer m.journal.mutex.Unlock()
+	f := frozen{values: maps.Clone(m.state.Values), chains: map[uint64]string{}}
+	f.chains[m.journal.snapshot.index] = m.journal.snapshot.chain
+	for index := max(m.state.Index+1, m.journal.first); index <= m.journal.last; index++ {
+		f.chains[index] = m.journal.chain(index)
+	}
+	f.chains[m.state.Index] = m.state.Chain
+	return f, nil
 }
 
 // Restore implements raft.FSM. The library calls it at startup, and for a leader's snapshot once
@@ -83,13 +108,19 @@ func (m *machine) Restore(source io.ReadCloser) error {
 	return nil
 }
 
-// frozen is a serialized state, waiting to be saved.
-type frozen []byte
+// frozen is a copy of the state, waiting to be saved.
+type frozen struct {
+	values ww.Store
+	// chains has the hash of each index at which the snapshot may end. The library counts a barrier
+	// as applied without passing it to the machine.
+	chains map[uint64]string
+}
 
 // Persist implements raft.FSMSnapshot.
 func (f frozen) Persist(to raft.SnapshotSink) error {
 	to.(*sink).operation = "take"
-	if _, err := to.Write(f); err != nil {
+	index := to.(*sink).info.index
+	if _, err := to.Write(ww.Encode(state{Index: index, Chain: f.chains[index], Values: f.values})); err != nil {
 		to.Cancel()
 		return err
 	}

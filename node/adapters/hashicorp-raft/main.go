@@ -5,8 +5,11 @@ import (
 	"errors"
 	"net"
 	"os"
+	"os/signal"
+	"reflect"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -17,13 +20,19 @@ import (
 
 var features = []string{"hello", "status", "leader-hint", "trace", "transfer", "membership"}
 
+const (
+	// shutdownTimeout exceeds the timeout of an RPC, for which Shutdown waits.
+	shutdownTimeout     = 2 * time.Second
+	maintenanceInterval = 300 * time.Millisecond
+)
+
 type node struct {
 	events  *events
 	raft    *raft.Raft
 	machine *machine
 	// Whether reads bypass the log: after VerifyLeader, or by the leader's lease alone.
 	verifiedReads, leaseReads bool
-	// servedTerm is the latest term in which this node has committed a read as the leader.
+	// servedTerm is the latest term in which this node has completed a Barrier as the leader.
 	servedTerm atomic.Uint64
 	// changing is held during a change_members request.
 	changing sync.Mutex
@@ -34,7 +43,34 @@ func main() {
 		ww.Misconfigured(errors.New("usage: hashicorp-raft NODE.JSON"))
 	}
 	launch := ww.ReadLaunch(os.Args[1])
-	ww.Serve(launch, features, start(launch).handle)
+	n := start(launch)
+	if ww.Option(launch, "maintenance", false) {
+		go n.maintain()
+	}
+
+	// Replace the helper's handler, which exits at once.
+	signal.Reset(syscall.SIGTERM)
+	terminated := make(chan os.Signal, 1)
+	signal.Notify(terminated, syscall.SIGTERM)
+	go ww.Serve(launch, features, n.handle)
+	<-terminated
+	time.AfterFunc(shutdownTimeout, func() { os.Exit(0) })
+	ww.Check(n.raft.Shutdown().Error())
+}
+
+// maintain takes snapshots, and alternates between two sets of timeouts.
+func (n *node) maintain() {
+	normal := n.raft.ReloadableConfig()
+	relaxed := normal
+	relaxed.HeartbeatTimeout += normal.HeartbeatTimeout / 4
+	relaxed.ElectionTimeout += normal.ElectionTimeout / 4
+	for {
+		for _, config := range []raft.ReloadableConfig{relaxed, normal} {
+			time.Sleep(maintenanceInterval)
+			ww.Check(n.raft.ReloadConfig(config))
+		}
+		_ = n.raft.Snapshot().Error() // The library logs a failure.
+	}
 }
 
 // start recovers the node, or bootstraps a cluster of all nodes, and starts the library.
@@ -52,7 +88,12 @@ func start(launch *ww.Launch) *node {
 	config.TrailingLogs = ww.Option[uint64](launch, "trailing_logs", 100)
 	config.MaxAppendEntries = ww.Option(launch, "max_append_entries", 64)
 	config.PreVoteDisabled = !ww.Option(launch, "pre_vote", true)
+	config.BatchApplyCh = ww.Option(launch, "batching", false)
 	config.ShutdownOnRemove = false
+	// 1.7 lacks this field.
+	if field := reflect.ValueOf(config).Elem().FieldByName("RestoreCommittedLogs"); field.IsValid() {
+		field.SetBool(ww.Option(launch, "restore_committed_logs", false))
+	}
 	if err := raft.ValidateConfig(config); err != nil {
 		ww.Misconfigured(err)
 	}
@@ -78,7 +119,11 @@ func start(launch *ww.Launch) *node {
 	journal.events, snapshots.events = events, events
 	machine := &machine{journal: journal, events: events, state: state{Values: ww.Store{}}}
 	transport := newTransport(tcp, events, ww.Option(launch, "async_heartbeats", true))
-	library := ww.Must(raft.NewRaft(config, machine, journal, journal, snapshots, transport))
+	var fsm raft.FSM = machine
+	if config.BatchApplyCh {
+		fsm = batchingMachine{machine}
+	}
+	library := ww.Must(raft.NewRaft(config, fsm, journal, journal, snapshots, transport))
 	events.library.Store(library)
 	library.RegisterObserver(raft.NewObserver(nil, false, func(observation *raft.Observation) bool {
 		return events.observed(observation, journal)

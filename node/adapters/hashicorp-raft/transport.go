@@ -59,7 +59,7 @@ func (t *transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 	}
 }
 
-// traced wraps a request, so that a vote is traced before the response is sent.
+// traced wraps a request, so that a vote is traced before the response is sent, and an append with its term.
 func (t *transport) traced(request raft.RPC) raft.RPC {
 	var trace func(answer any)
 	switch asked := request.Command.(type) {
@@ -78,6 +78,13 @@ func (t *transport) traced(request raft.RPC) raft.RPC {
 			vote := answer.(*raft.RequestPreVoteResponse)
 			t.events.voted(t.events.term, string(asked.ID), vote.Granted, true, asked.LastLogIndex, asked.LastLogTerm)
 		}
+	case *raft.AppendEntriesRequest:
+		if len(asked.Entries) == 0 {
+			return request
+		}
+		last := asked.Entries[len(asked.Entries)-1]
+		t.events.requestTerms.Store(last, asked.Term)
+		trace = func(any) { t.events.requestTerms.Delete(last) }
 	default:
 		return request
 	}

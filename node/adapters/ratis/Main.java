@@ -74,6 +74,12 @@ public final class Main {
         properties.set("raft.server.rpc.timeout.min", timing.get("election_timeout_ms_min") + "ms");
         properties.set("raft.server.rpc.timeout.max", electionTimeout);
         properties.set("raft.server.leaderelection.pre-vote", "" + options.get("pre_vote"));
+        properties.set("raft.server.read.leader.lease.enabled", "" + options.get("lease_reads"));
+        properties.set("raft.server.log.async-flush.enabled", "" + options.get("async_flush"));
+        properties.set("raft.server.log.log-metadata.enabled", "" + options.get("log_commit_index"));
+        properties.set("raft.grpc.server.heartbeat.channel", "" + options.get("heartbeat_channel"));
+        properties.set("raft.server.log.appender.buffer.element-limit", "" + options.get("max_append_entries"));
+        properties.set("raft.server.log.appender.snapshot.chunk.size.max", "" + options.get("snapshot_chunk_bytes"));
         // By default, a deposed leader does not campaign for ten seconds.
         properties.set("raft.server.leaderelection.leader.step-down.wait-time", electionTimeout);
 

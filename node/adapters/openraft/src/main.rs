@@ -48,6 +48,9 @@ async fn main() {
         election_timeout_max: launch.election_timeout.end.as_millis() as u64,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_entries),
         max_in_snapshot_log_to_keep: launch.option("kept_entries", Json::as_u64),
+        max_payload_entries: launch.option("max_payload_entries", Json::as_u64),
+        snapshot_max_chunk_size: launch.option("snapshot_chunk_bytes", Json::as_u64),
+        purge_batch_size: launch.option("purge_batch_size", Json::as_u64),
         ..api::config(flag("pre_vote"), flag("leader_restore"))
     };
     let config = config.validate().unwrap_or_else(|it| whitewater_node::invalid_configuration(it));
@@ -59,6 +62,9 @@ async fn main() {
     let node = &*Box::leak(Box::new(Node { launch, raft, store, changing: Mutex::new(()) }));
 
     tokio::spawn(network::serve(peers, node));
+    if flag("triggers") {
+        tokio::spawn(node.trigger());
+    }
     let runtime = tokio::runtime::Handle::current();
     std::thread::spawn(move || {
         serve_clients(launch, api::FEATURES, |request| {
@@ -70,6 +76,19 @@ async fn main() {
 }
 
 impl Node {
+    /// Makes the calls of an operator, until the library stops.
+    async fn trigger(&self) -> Option<()> {
+        let trigger = self.raft.trigger();
+        loop {
+            tokio::time::sleep(self.launch.election_timeout.end).await;
+            trigger.snapshot().await.ok()?;
+            tokio::time::sleep(self.launch.election_timeout.start).await;
+            let metrics = api::metrics(&self.raft);
+            trigger.purge_log(index(&metrics.last_applied)).await.ok()?;
+            trigger.heartbeat().await.ok()?;
+        }
+    }
+
     async fn handle(&self, request: &Request) -> Json {
         let metrics = api::metrics(&self.raft);
         match request.kind() {
@@ -104,9 +123,11 @@ impl Node {
             return error(code::UNAVAILABLE, "a change is in progress");
         };
         let current = metrics.membership_config.membership();
-        let is_member =
-            |it: &api::Metrics| it.membership_config.membership().get_node(&it.id).is_some();
-        if !is_member(metrics) {
+        let is_refused = |it: &api::Metrics| {
+            let is_member = it.membership_config.membership().get_node(&it.id).is_some();
+            !is_member && self.launch.option("guard_removed_leader", Json::as_bool)
+        };
+        if is_refused(metrics) {
             // The library would accept the change and fail a debug assertion; see the README.
             return not_leader(None);
         }
@@ -128,7 +149,7 @@ impl Node {
         ];
         for step in steps.into_iter().flatten() {
             // If this node leads while it is a learner, the first step removes it from the cluster.
-            if !is_member(&api::metrics(&self.raft)) {
+            if is_refused(&api::metrics(&self.raft)) {
                 return error(code::CRASH, "the leader was removed");
             }
             if let Err(problem) = self.raft.change_membership(step, demotes).await {

@@ -1,11 +1,13 @@
 //! The log, vote, state machine and snapshot, behind one lock. A thread syncs appended entries.
 
 use std::collections::VecDeque;
+use std::fs::File;
+use std::io::{self, Write};
 use std::ops::RangeBounds;
 use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 
 use openraft::EntryPayload;
-use whitewater_node::{Journal, Json, Launch, OrExit, json};
+use whitewater_node::{Journal, Json, Launch, OrExit, hash, json};
 
 use crate::api::{Entry, LogId, SnapshotMeta, StoredMembership, Vote};
 use crate::disk::{Chained, Record, Saved, Snapshot};
@@ -16,7 +18,9 @@ use crate::types::{State, chain};
 pub struct Store(Arc<Mutex<Contents>>);
 
 pub struct Contents {
-    journal: Arc<Journal>,
+    journal: Arc<File>,
+    /// After a failed write or sync, the journal's end is unknown, so all later writes fail too.
+    has_failed: bool,
     pub saved: Saved,
     pub state: State,
     pub events: Events,
@@ -32,13 +36,16 @@ struct Append {
     number: u64,
     /// The index of the append's last entry, counted from 1 as in the node contract.
     last: Option<u64>,
-    done: Box<dyn FnOnce() + Send>,
+    done: Box<dyn FnOnce(io::Result<()>) + Send>,
 }
 
 impl Store {
     pub fn open(launch: &'static Launch) -> Store {
-        let (journal, records) = Journal::open(launch);
-        let (journal, mut saved) = (Arc::new(journal), Saved::default());
+        // The helper only recovers the file, because it would exit on a failed write.
+        let (_, records) = Journal::open(launch);
+        let journal = File::options().append(true).open(launch.data_dir.join("journal"));
+        let (journal, mut saved) =
+            (Arc::new(journal.or_exit("open the journal")), Saved::default());
         for record in records {
             saved.replay(serde_json::from_value(record).or_exit("parse the journal"));
         }
@@ -46,6 +53,7 @@ impl Store {
         let (sync_requests, requested) = mpsc::channel();
         let store = Store(Arc::new(Mutex::new(Contents {
             journal: journal.clone(),
+            has_failed: false,
             events: Events::start(launch, &saved),
             saved,
             state: state.unwrap_or_default(),
@@ -58,8 +66,9 @@ impl Store {
         std::thread::spawn(move || {
             for first in &requested {
                 let number = requested.try_iter().last().unwrap_or(first);
-                journal.sync();
-                shared.lock().complete_appends(number);
+                let result = journal.sync_data();
+                // The appends' callbacks report an error.
+                let _ = shared.lock().complete_appends(number, result);
             }
         });
         store
@@ -71,26 +80,39 @@ impl Store {
 }
 
 impl Contents {
-    fn write(&mut self, record: Record) {
-        self.journal.write(&json!(record));
-        self.saved.replay(record);
+    fn check(&mut self, result: io::Result<()>) -> io::Result<()> {
+        self.has_failed |= result.is_err();
+        result?;
+        if self.has_failed { Err(io::Error::other("the journal has failed")) } else { Ok(()) }
+    }
+
+    /// Appends a record in the format of `Journal`.
+    fn write(&mut self, record: &Record) -> io::Result<()> {
+        self.check(Ok(()))?;
+        let text = json!(record).to_string();
+        let line = format!("{} {text}\n", hash(text.as_bytes()));
+        let result = self.journal.write_all(line.as_bytes());
+        self.check(result)
     }
 
     /// Makes a record durable, and with it all earlier appends.
-    fn save(&mut self, record: Record) {
-        self.write(record);
-        self.journal.sync();
-        self.complete_appends(self.appends);
+    fn save(&mut self, record: Record) -> io::Result<()> {
+        self.write(&record)?;
+        self.complete_appends(self.appends, self.journal.sync_data())?;
+        self.saved.replay(record);
+        Ok(())
     }
 
-    fn complete_appends(&mut self, number: u64) {
+    fn complete_appends(&mut self, number: u64, synced: io::Result<()>) -> io::Result<()> {
+        let result = self.check(synced);
         while let Some(append) = self.unsynced.pop_front_if(|it| it.number <= number) {
-            if let Some(last) = append.last {
+            if let (Some(last), Ok(())) = (append.last, &result) {
                 self.trace_appends(last);
                 self.events.event("synced", json!({"idx": last}));
             }
-            (append.done)();
+            (append.done)(self.check(Ok(())));
         }
+        result
     }
 
     /// Traces the entries up to the contract's index `last`.
@@ -107,23 +129,25 @@ impl Contents {
         entries
     }
 
-    pub fn save_vote(&mut self, vote: Vote) {
-        self.save(Record::Vote(vote));
+    pub fn save_vote(&mut self, vote: Vote) -> io::Result<()> {
+        self.save(Record::Vote(vote))?;
         self.events.voted(vote, &self.saved.last());
+        Ok(())
     }
 
     /// The commit index is synced, because a restarted leader resumes serving reads from it.
-    pub fn save_committed(&mut self, committed: Option<LogId>) {
-        self.save(Record::Committed(committed));
+    pub fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        self.save(Record::Committed(committed))?;
         self.events.committed(&committed);
+        Ok(())
     }
 
-    /// Appends entries, and calls `done` once they are durable.
+    /// Appends entries, and calls `done` once they are durable, or their sync has failed.
     pub fn append(
         &mut self,
         entries: impl IntoIterator<Item = Entry>,
-        done: impl FnOnce() + Send + 'static,
-    ) {
+        done: impl FnOnce(io::Result<()>) + Send + 'static,
+    ) -> io::Result<()> {
         let mut chained: Vec<Chained> = Vec::new();
         for entry in entries {
             let previous = match (chained.last(), entry.log_id.index) {
@@ -134,24 +158,28 @@ impl Contents {
             chained.push(Chained { chain: chain(&previous, &entry), entry });
         }
         let last = chained.last().map(|it| it.entry.log_id.index + 1);
-        self.untraced.extend_from_slice(&chained);
-        self.write(Record::Append(chained));
+        let record = Record::Append(chained.clone());
+        self.write(&record)?;
+        self.saved.replay(record);
+        self.untraced.extend(chained);
         self.appends += 1;
         self.unsynced.push_back(Append { number: self.appends, last, done: Box::new(done) });
         self.sync_requests.send(self.appends).or_exit("request a sync");
+        Ok(())
     }
 
     /// Removes the entries from the library's index `from` on.
-    pub fn truncate(&mut self, from: u64) {
+    pub fn truncate(&mut self, from: u64) -> io::Result<()> {
         if self.saved.log.range(from..).next().is_some() {
-            self.save(Record::Truncate(from));
+            self.save(Record::Truncate(from))?;
             self.events.event("trunc", json!({"from_idx": from + 1}));
             self.events.configured(self.saved.members());
         }
+        Ok(())
     }
 
-    pub fn purge(&mut self, last: LogId) {
-        self.save(Record::Purge(last));
+    pub fn purge(&mut self, last: LogId) -> io::Result<()> {
+        self.save(Record::Purge(last))
     }
 
     /// Applies an entry, and returns the reply to its client.
@@ -172,19 +200,20 @@ impl Contents {
         }
     }
 
-    pub fn install_snapshot(&mut self, meta: SnapshotMeta, text: &str) {
+    pub fn install_snapshot(&mut self, meta: SnapshotMeta, text: &str) -> io::Result<()> {
         self.state = State::restore(&meta, text);
-        self.save_snapshot("install", meta);
+        self.save_snapshot("install", meta)?;
         self.events.configured(self.saved.members());
         self.events.committed(&self.state.last_applied);
+        Ok(())
     }
 
     /// Saves the current state as the snapshot.
-    pub fn save_snapshot(&mut self, operation: &str, meta: SnapshotMeta) -> Snapshot {
+    pub fn save_snapshot(&mut self, operation: &str, meta: SnapshotMeta) -> io::Result<Snapshot> {
         let (text, chain) = (self.state.snapshot_text(), self.state.chain.clone());
         let snapshot = Snapshot { meta, text, chain };
-        self.save(Record::Snapshot(snapshot.clone()));
+        self.save(Record::Snapshot(snapshot.clone()))?;
         self.events.snapshot(operation, &snapshot);
-        snapshot
+        Ok(snapshot)
     }
 }

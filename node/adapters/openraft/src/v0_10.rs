@@ -60,8 +60,10 @@ pub async fn start(id: u64, config: Config, network: Network, voters: BTreeSet<u
         let log_id = LogId::new(Vote::new(0, 0).leader_id, 0);
         let payload = EntryPayload::Membership(Membership::new_with_defaults(vec![voters], []));
         let (done, synced) = tokio::sync::oneshot::channel();
-        store.lock().append([Entry { log_id, payload }], || _ = done.send(()));
-        synced.await.or_exit("initialize the cluster");
+        let written =
+            store.lock().append([Entry { log_id, payload }], |result| _ = done.send(result));
+        written.or_exit("initialize the cluster");
+        synced.await.or_exit("await the sync").or_exit("initialize the cluster");
     }
     Raft::new(id, config.into(), network, store.clone(), store).await.or_exit("start openraft")
 }
@@ -181,13 +183,11 @@ impl RaftLogStorage<Types> for Store {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Stored<()> {
-        self.lock().save_vote(*vote);
-        Ok(())
+        self.lock().save_vote(*vote)
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Stored<()> {
-        self.lock().save_committed(committed);
-        Ok(())
+        self.lock().save_committed(committed)
     }
 
     async fn read_committed(&mut self) -> Stored<Option<LogId>> {
@@ -198,18 +198,15 @@ impl RaftLogStorage<Types> for Store {
     where
         I: IntoIterator<Item = Entry>,
     {
-        self.lock().append(entries, || callback.io_completed(Ok(())));
-        Ok(())
+        self.lock().append(entries, |result| callback.io_completed(result))
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> Stored<()> {
-        self.lock().truncate(last.map_or(0, |last| last.index + 1));
-        Ok(())
+        self.lock().truncate(last.map_or(0, |last| last.index + 1))
     }
 
     async fn purge(&mut self, last: LogId) -> Stored<()> {
-        self.lock().purge(last);
-        Ok(())
+        self.lock().purge(last)
     }
 }
 
@@ -236,8 +233,7 @@ impl RaftStateMachine<Types> for Store {
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, text: String) -> Stored<()> {
-        self.lock().install_snapshot(meta.clone(), &text);
-        Ok(())
+        self.lock().install_snapshot(meta.clone(), &text)
     }
 
     async fn get_snapshot_builder(&mut self) -> Store {
@@ -258,7 +254,7 @@ impl RaftSnapshotBuilder<Types> for Store {
             last_log_id: contents.state.last_applied,
             last_membership: contents.state.membership.clone(),
         };
-        Ok(snapshot(contents.save_snapshot("take", meta)))
+        contents.save_snapshot("take", meta).map(snapshot)
     }
 }
 

@@ -115,8 +115,7 @@ impl RaftLogStorage<Types> for Store {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Stored<()> {
-        self.lock().save_vote(*vote);
-        Ok(())
+        self.lock().save_vote(*vote).map_err(failed)
     }
 
     async fn read_vote(&mut self) -> Stored<Option<Vote>> {
@@ -124,8 +123,7 @@ impl RaftLogStorage<Types> for Store {
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Stored<()> {
-        self.lock().save_committed(committed);
-        Ok(())
+        self.lock().save_committed(committed).map_err(failed)
     }
 
     async fn read_committed(&mut self) -> Stored<Option<LogId>> {
@@ -136,18 +134,15 @@ impl RaftLogStorage<Types> for Store {
     where
         I: IntoIterator<Item = Entry>,
     {
-        self.lock().append(entries, || callback.log_io_completed(Ok(())));
-        Ok(())
+        self.lock().append(entries, |result| callback.log_io_completed(result)).map_err(failed)
     }
 
     async fn truncate(&mut self, from: LogId) -> Stored<()> {
-        self.lock().truncate(from.index);
-        Ok(())
+        self.lock().truncate(from.index).map_err(failed)
     }
 
     async fn purge(&mut self, last: LogId) -> Stored<()> {
-        self.lock().purge(last);
-        Ok(())
+        self.lock().purge(last).map_err(failed)
     }
 }
 
@@ -173,8 +168,7 @@ impl RaftStateMachine<Types> for Store {
         data: Box<Cursor<Vec<u8>>>,
     ) -> Stored<()> {
         let text = String::from_utf8(data.into_inner()).or_exit("parse a snapshot");
-        self.lock().install_snapshot(meta.clone(), &text);
-        Ok(())
+        self.lock().install_snapshot(meta.clone(), &text).map_err(failed)
     }
 
     async fn get_snapshot_builder(&mut self) -> Store {
@@ -194,10 +188,14 @@ impl RaftSnapshotBuilder<Types> for Store {
             last_membership: contents.state.membership.clone(),
             snapshot_id: contents.state.chain.clone(),
         };
-        Ok(snapshot(contents.save_snapshot("take", meta)))
+        contents.save_snapshot("take", meta).map(snapshot).map_err(failed)
     }
 }
 
 fn snapshot(saved: disk::Snapshot) -> Snapshot {
     Snapshot { meta: saved.meta, snapshot: Box::new(Cursor::new(saved.text.into_bytes())) }
+}
+
+fn failed(error: std::io::Error) -> openraft::StorageError<u64> {
+    openraft::StorageIOError::write(&error).into()
 }

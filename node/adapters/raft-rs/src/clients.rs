@@ -4,13 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::time::Duration;
 
-use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2, ConfState, Entry};
-use raft::{RawNode, ReadState, StateRole};
-use whitewater_node::{Io, Json, Launch, Request, code, error, json, not_leader};
+use raft::eraftpb::{
+    ConfChange, ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState,
+    Entry, EntryType,
+};
+use raft::{INVALID_ID, Raft, RawNode, ReadState, StateRole};
+use whitewater_node::{
+    Io, Json, Launch, Request, code, error, invalid_configuration, json, not_leader,
+};
 
-use crate::events;
 use crate::log::Log;
 use crate::state::State;
+use crate::{events, is_set};
 
 /// Requests that wait for a reply.
 #[derive(Default)]
@@ -46,20 +51,24 @@ impl Clients {
                     "commit": raft.raft_log.committed, "applied": state.index,
                 }));
             }
-            "read" | "write" | "cas" | "transfer_leader" | "change_members"
+            "read" if !serves_reads(launch, node) => {
+                return Some(not_leader(launch.name(raft.leader_id)));
+            }
+            "write" | "cas" | "transfer_leader" | "change_members"
                 if raft.state != StateRole::Leader =>
             {
                 return Some(not_leader(launch.name(raft.leader_id)));
-            }
-            // The library would drop the request silently.
-            "read" | "change_members" if !raft.commit_to_current_term() => {
-                return unavailable("the leader has not committed an entry of its term");
             }
             "read" => {
                 // A context must never repeat, or a delayed response would confirm a later read.
                 self.reads_started += 1;
                 let context = format!("{} {}", launch.incarnation, self.reads_started).into_bytes();
+                let count = |raft: &Raft<Log>| raft.pending_read_count() + raft.ready_read_count();
+                let before = count(raft);
                 node.read_index(context.clone());
+                if node.raft.state == StateRole::Leader && count(&node.raft) == before {
+                    return unavailable("the library has dropped the read");
+                }
                 self.reads.insert(context, request);
             }
             "write" | "cas" => {
@@ -75,14 +84,18 @@ impl Clients {
                 self.transfers.push((io.now() + launch.election_timeout.end, request));
             }
             "change_members" => {
-                if raft.has_pending_conf() || !state.members.voters_outgoing.is_empty() {
-                    return unavailable("a change is in progress");
-                }
                 let change = change(launch, &state.members, &request);
-                if !change.changes.is_empty()
-                    && let Err(dropped) = node.propose_conf_change(vec![], change)
-                {
+                let is_accepted = if change.changes.is_empty() {
+                    !raft.has_pending_conf() && state.members.voters_outgoing.is_empty()
+                } else if let Err(dropped) = propose(launch, node, change) {
                     return unavailable(&dropped.to_string());
+                } else {
+                    // The library replaces an overlapping change with a no-op.
+                    let last = node.raft.raft_log.unstable_entries().last();
+                    last.is_some_and(|it| it.entry_type != EntryType::EntryNormal)
+                };
+                if !is_accepted {
+                    return unavailable("a change is in progress");
                 }
                 self.change = Some(request);
             }
@@ -105,7 +118,8 @@ impl Clients {
     /// Replies to the requests that have completed, or no longer can.
     pub fn poll(&mut self, io: &mut Io, node: &RawNode<Log>, state: &mut State) {
         for (index, term, request) in self.confirmed.extract_if(.., |it| it.0 <= state.index) {
-            io.trace(term, "read", json!({"mode": "index", "idx": index}));
+            let mode = if is_set(&io.launch, "lease_reads") { "lease" } else { "index" };
+            io.trace(term, "read", json!({"mode": mode, "idx": index}));
             io.reply(&request, state.registers.apply(&request.body));
         }
         self.transfers.retain(|(deadline, request)| {
@@ -129,10 +143,43 @@ impl Clients {
             for request in take(&mut self.writes).into_values().chain(self.change.take()) {
                 io.reply(&request, error(code::CRASH, "leadership was lost"));
             }
+        }
+        if !serves_reads(&io.launch, node) {
             for request in take(&mut self.reads).into_values() {
                 io.reply(&request, not_leader(io.launch.name(node.raft.leader_id)));
             }
         }
+    }
+}
+
+fn serves_reads(launch: &Launch, node: &RawNode<Log>) -> bool {
+    node.raft.state == StateRole::Leader
+        || (node.raft.leader_id != INVALID_ID && is_set(launch, "follower_reads"))
+}
+
+/// Proposes a change in the form that the option `conf_change` names.
+fn propose(launch: &Launch, node: &mut RawNode<Log>, mut change: ConfChangeV2) -> raft::Result<()> {
+    match (launch.option("conf_change", Json::as_str), change.changes.as_slice()) {
+        ("v1", &[ConfChangeSingle { change_type, node_id, .. }]) => {
+            return node.propose_conf_change(
+                vec![],
+                ConfChange { change_type, node_id, ..Default::default() },
+            );
+        }
+        ("auto" | "v1", _) => {}
+        ("implicit", _) => change.transition = ConfChangeTransition::Implicit,
+        ("explicit", _) => change.transition = ConfChangeTransition::Explicit,
+        _ => invalid_configuration("option conf_change: expected auto, v1, implicit or explicit"),
+    }
+    node.propose_conf_change(vec![], change)
+}
+
+/// Proposes the end of an explicit joint configuration, whichever leader has begun it.
+pub fn leave_joint(node: &mut RawNode<Log>, members: &ConfState) {
+    let is_explicit = !members.voters_outgoing.is_empty() && !members.auto_leave;
+    if is_explicit && node.raft.state == StateRole::Leader && !node.raft.has_pending_conf() {
+        // The next tick repeats a dropped proposal.
+        let _ = node.propose_conf_change(vec![], ConfChangeV2::default());
     }
 }
 

@@ -1,11 +1,13 @@
 //! The library's `Storage`: an in-memory log that is rebuilt from the journal.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 
 use raft::eraftpb::{ConfState, Entry, EntryType, HardState, Snapshot};
 use raft::{RaftState, Ready, Storage, StorageError};
 use whitewater_node::{Io, Json, Launch, chain_hash, json};
 
+use crate::is_set;
 use crate::state::State;
 use crate::wire::{decode, encode};
 
@@ -17,11 +19,26 @@ pub struct Log {
     entries: VecDeque<(Entry, String)>,
     /// The number of entries to retain after a snapshot.
     keep: u64,
+    /// The highest index that a follower has demanded of a snapshot.
+    pub requested_snapshot: Cell<u64>,
+    /// Whether a read of older entries is asynchronous, if the library allows that.
+    #[cfg(not(feature = "v0_6"))]
+    fetches_later: bool,
+    #[cfg(not(feature = "v0_6"))]
+    pub fetches: std::cell::RefCell<Vec<raft::GetEntriesContext>>,
+    /// Whether the next such read repeats one whose entries have been fetched.
+    #[cfg(not(feature = "v0_6"))]
+    pub is_fetched: Cell<bool>,
 }
 
 impl Log {
     pub fn recover(launch: &Launch, journal: &[Json]) -> Log {
-        let mut log = Log { keep: launch.option("snapshot_keep", Json::as_u64), ..Log::default() };
+        let mut log = Log {
+            keep: launch.option("snapshot_keep", Json::as_u64),
+            #[cfg(not(feature = "v0_6"))]
+            fetches_later: is_set(launch, "async_fetch"),
+            ..Log::default()
+        };
         let members = ConfState::from((1..=launch.nodes.len() as u64, []));
         log.install(State { members, ..State::default() }.snapshot());
         for record in journal {
@@ -30,9 +47,10 @@ impl Log {
         log
     }
 
-    /// Writes a `Ready` as one atomic record, without syncing it.
-    pub fn save(&mut self, io: &mut Io, ready: &Ready) {
-        let mut record = Json::Null;
+    /// Writes a `Ready` as one atomic record, without syncing it. It may leave out the commit
+    /// index, and return that as a record to write after the sync.
+    pub fn save(&mut self, io: &mut Io, ready: &Ready) -> Option<Json> {
+        let (mut record, mut late_commit) = (Json::Null, None);
         if !ready.snapshot().is_empty() {
             record["install"] = encode(ready.snapshot());
         }
@@ -40,19 +58,28 @@ impl Log {
             record["entries"] = ready.entries().iter().map(encode).collect();
         }
         if let Some(hard) = ready.hs() {
-            record["hard"] = encode(hard);
+            let mut hard = hard.clone();
+            let may_split = !ready.entries().is_empty() && ready.snapshot().is_empty();
+            if may_split && !is_set(&io.launch, "atomic_writes") {
+                late_commit = Some(json!({"hard": encode(&hard)}));
+                hard.commit = self.hard.commit;
+            }
+            record["hard"] = encode(&hard);
         }
         if !record.is_null() {
-            io.write(&record);
-            self.replay(&record);
+            self.write(io, &record);
         }
+        late_commit
+    }
+
+    pub fn write(&mut self, io: &mut Io, record: &Json) {
+        io.write(record);
+        self.replay(record);
     }
 
     /// Writes this node's own snapshot, without syncing it, and compacts the log.
     pub fn compact(&mut self, io: &mut Io, snapshot: &Snapshot) {
-        let record = json!({"take": encode(snapshot)});
-        io.write(&record);
-        self.replay(&record);
+        self.write(io, &json!({"take": encode(snapshot)}));
     }
 
     fn replay(&mut self, record: &Json) {
@@ -135,11 +162,21 @@ impl Storage for Log {
         low: u64,
         high: u64,
         max_size: impl Into<Option<u64>>,
-        #[cfg(not(feature = "v0_6"))] _: raft::GetEntriesContext,
+        #[cfg(not(feature = "v0_6"))] context: raft::GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
         if low <= self.compacted() {
             return Err(StorageError::Compacted.into());
         }
+        #[cfg(not(feature = "v0_6"))]
+        if self.fetches_later
+            && context.can_async()
+            && low < self.last().0
+            && !self.is_fetched.take()
+        {
+            self.fetches.borrow_mut().push(context);
+            return Err(StorageError::LogTemporarilyUnavailable.into());
+        }
+
         let (limit, mut size) = (max_size.into().unwrap_or(u64::MAX), 0);
         let mut entries = Vec::new();
         for index in low..high {
@@ -167,9 +204,13 @@ impl Storage for Log {
 
     fn snapshot(
         &self,
-        _request_index: u64,
+        request_index: u64,
         #[cfg(not(feature = "v0_6"))] _to: u64,
     ) -> raft::Result<Snapshot> {
+        if self.snapshot_index() < request_index {
+            self.requested_snapshot.set(self.requested_snapshot.get().max(request_index));
+            return Err(StorageError::SnapshotTemporarilyUnavailable.into());
+        }
         Ok(self.snapshot.clone())
     }
 }

@@ -1,5 +1,7 @@
 //! Drives raft-rs behind whitewater's node contract, with asynchronous `Ready` handling.
 
+mod calls;
+mod causes;
 mod clients;
 mod events;
 mod log;
@@ -11,10 +13,15 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use protobuf::Message as _;
-use raft::eraftpb::{ConfChangeV2, Entry, EntryType, Message, MessageType};
-use raft::{Config, INVALID_ID, RawNode, SnapshotStatus, StateRole, Storage};
-use whitewater_node::{Io, Json, Node, OrExit, Request, invalid_configuration, json, serde_json};
+use raft::eraftpb::{ConfChange, ConfChangeV2, Entry, EntryType, Message, MessageType};
+use raft::{
+    Config, INVALID_ID, NO_LIMIT, RawNode, ReadOnlyOption, SnapshotStatus, StateRole, Storage,
+};
+use whitewater_node::{
+    Io, Json, Launch, Node, OrExit, Request, invalid_configuration, json, serde_json,
+};
 
+use causes::Causes;
 use clients::Clients;
 use events::{Event, Events};
 use log::Log;
@@ -22,6 +29,12 @@ use state::State;
 use state_lines::Reporter;
 
 const TICK: Duration = Duration::from_millis(10);
+/// The time for which the option `batch_inputs` delays a `Ready`.
+const BATCH_WINDOW: Duration = Duration::from_millis(3);
+/// The mean number of ticks between two calls of the option `random_calls`.
+const TICKS_PER_CALL: u64 = 20;
+/// The ratio of the limit on uncommitted entries to the option `max_bytes`.
+const UNCOMMITTED_FACTOR: u64 = 8;
 
 fn main() {
     whitewater_node::run::<Replica>(option_env!("LIBRARY_VERSION").unwrap_or("unknown"))
@@ -34,9 +47,14 @@ struct Replica {
     clients: Clients,
     events: Events,
     reporter: Option<Reporter>,
-    snapshot_entries: u64,
-    deposes_removed_leader: bool,
     election_ticks: usize,
+    /// Whether the next `Ready` waits for further inputs.
+    is_batching: bool,
+    /// Committed entries that wait for the timer `apply`.
+    unapplied: Vec<Entry>,
+    /// The recipients of the snapshots that were sent since the last tick.
+    unreported: Vec<u64>,
+    causes: Causes,
     /// Received messages that wait for a snapshot install, or that `next_message` holds back.
     inbox: VecDeque<Message>,
     pending: VecDeque<Pending>,
@@ -49,6 +67,7 @@ struct Replica {
 /// The part of a `Ready` that waits for a sync.
 struct Pending {
     sync: u64,
+    /// The number of the `Ready`, or 0 for this node's own snapshot.
     ready: u64,
     term: u64,
     events: Vec<Event>,
@@ -57,7 +76,7 @@ struct Pending {
 
 impl Node for Replica {
     const FEATURES: &[&str] =
-        &["status", "leader-hint", "trace", "transfer", "membership", "late-sync"];
+        &["status", "leader-hint", "trace", "transfer", "membership", "late-sync", "disk-errors"];
 
     fn start(io: &mut Io, journal: Vec<Json>) -> Replica {
         let log = Log::recover(&io.launch, &journal);
@@ -66,15 +85,29 @@ impl Node for Replica {
         let launch = &io.launch;
         let ticks = |time: Duration| time.as_millis().div_ceil(TICK.as_millis()) as usize;
         let election_tick = ticks(launch.election_timeout.start);
+        let max_bytes = Some(launch.option("max_bytes", Json::as_u64)).filter(|it| *it > 0);
+        let has_leases = is_set(launch, "lease_reads");
         let config = Config {
             id: launch.number(&launch.id),
             election_tick,
             max_election_tick: ticks(launch.election_timeout.end).max(election_tick + 1),
             heartbeat_tick: ticks(launch.heartbeat),
             applied: state.index,
-            check_quorum: true,
-            pre_vote: launch.option("pre_vote", Json::as_bool),
-            max_size_per_msg: launch.option("max_size_per_msg", Json::as_u64),
+            check_quorum: is_set(launch, "check_quorum") || has_leases,
+            read_only_option: if has_leases {
+                ReadOnlyOption::LeaseBased
+            } else {
+                ReadOnlyOption::Safe
+            },
+            pre_vote: is_set(launch, "pre_vote"),
+            batch_append: is_set(launch, "batch_append"),
+            skip_bcast_commit: is_set(launch, "skip_bcast_commit"),
+            max_inflight_msgs: launch.option("max_inflight_messages", Json::as_u64) as usize,
+            max_committed_size_per_ready: max_bytes.unwrap_or(NO_LIMIT),
+            max_uncommitted_size: max_bytes.map_or(NO_LIMIT, |it| it * UNCOMMITTED_FACTOR),
+            max_size_per_msg: launch
+                .option("max_size_per_msg", Json::as_u64)
+                .min(max_bytes.unwrap_or(NO_LIMIT)),
             ..Config::default()
         };
         config.validate().unwrap_or_else(|problem| invalid_configuration(problem));
@@ -86,9 +119,11 @@ impl Node for Replica {
             clients: Clients::default(),
             events,
             reporter: std::env::var_os("STATE_LINES").map(|_| Reporter::default()),
-            snapshot_entries: launch.option("snapshot_entries", Json::as_u64).max(1),
-            deposes_removed_leader: launch.option("depose_removed_leader", Json::as_bool),
             election_ticks: election_tick,
+            is_batching: false,
+            unapplied: Vec::new(),
+            unreported: Vec::new(),
+            causes: Causes::default(),
             inbox: VecDeque::new(),
             pending: VecDeque::new(),
             sync_started: 0,
@@ -102,6 +137,7 @@ impl Node for Replica {
     }
 
     fn request(&mut self, io: &mut Io, request: Request) {
+        self.batch(io, matches!(request.kind(), "write" | "cas" | "read" | "status"));
         if let Some(reply) = self.clients.submit(io, &mut self.node, &self.state, request.clone()) {
             io.reply(&request, reply);
         }
@@ -109,15 +145,46 @@ impl Node for Replica {
     }
 
     fn message(&mut self, io: &mut Io, _from: &str, body: Json) {
-        self.inbox.push_back(wire::decode(&body["data"]));
+        use MessageType::{MsgAppend, MsgAppendResponse, MsgHeartbeat, MsgHeartbeatResponse};
+
+        let message: Message = wire::decode(&body["data"]);
+        let replicates = matches!(
+            message.msg_type,
+            MsgAppend | MsgAppendResponse | MsgHeartbeat | MsgHeartbeatResponse
+        );
+        self.batch(io, replicates && message.term == self.node.raft.term);
+        self.inbox.push_back(message);
         self.advance(io);
     }
 
-    fn timer(&mut self, io: &mut Io, _name: &str) {
+    fn timer(&mut self, io: &mut Io, name: &str) {
+        self.batch(io, false);
+        match name {
+            "tick" => self.tick(io),
+            "apply" => self.apply(io),
+            _ => {}
+        }
+        self.advance(io);
+    }
+
+    fn synced(&mut self, io: &mut Io, number: u64) {
+        self.batch(io, false);
+        self.sync_completed = number;
+        self.advance(io);
+    }
+}
+
+fn is_set(launch: &Launch, option: &str) -> bool {
+    launch.option(option, Json::as_bool)
+}
+
+impl Replica {
+    fn tick(&mut self, io: &mut Io) {
         io.set_timer("tick", TICK);
         if self.is_installing() {
             return;
         }
+
         // The election timeout is the library's only source of randomness, and the library reads it
         // only in `tick`.
         if self.node.raft.election_elapsed == 0 {
@@ -127,21 +194,44 @@ impl Node for Replica {
         self.node.raft.set_randomized_election_timeout(self.election_ticks);
         self.node.tick();
         self.advance(io);
+        if self.is_installing() {
+            return;
+        }
+
+        #[cfg(not(feature = "v0_6"))]
+        for context in self.node.store().fetches.take() {
+            self.node.store().is_fetched.set(true);
+            self.node.on_entries_fetched(context);
+        }
+        // If a snapshot is lost, the leader's next probe fails and it sends another.
+        for peer in self.unreported.drain(..) {
+            self.node.report_snapshot(peer, SnapshotStatus::Finish);
+        }
+        self.causes.tick(io, &self.node.raft);
+        clients::leave_joint(&mut self.node, &self.state.members);
+        if is_set(&io.launch, "random_calls") && io.random(0..TICKS_PER_CALL) == 0 {
+            calls::make_one(io, &mut self.node);
+        }
     }
 
-    fn synced(&mut self, io: &mut Io, number: u64) {
-        self.sync_completed = number;
-        self.advance(io);
+    /// Precedes each input. Those that change no role, term or vote may share a `Ready`. Any other
+    /// gets its own, so that the trace misses no transition.
+    fn batch(&mut self, io: &mut Io, is_steady: bool) {
+        let may_wait = is_steady && self.node.raft.leader_id != INVALID_ID && self.inbox.is_empty();
+        if self.is_batching && !may_wait {
+            self.is_batching = false;
+            self.advance(io);
+        } else if !self.is_batching && may_wait && is_set(&io.launch, "batch_inputs") {
+            self.is_batching = true;
+            io.set_timer("batch", BATCH_WINDOW);
+        }
     }
-}
 
-impl Replica {
     fn is_installing(&self) -> bool {
         self.sync_completed < self.install_sync
     }
 
-    /// Does all work that is possible now. Each input gets its own `Ready`, so that the trace
-    /// misses no transition.
+    /// Does all work that is possible now.
     fn advance(&mut self, io: &mut Io) {
         loop {
             if let Some(done) = self.pending.pop_front_if(|it| it.sync <= self.sync_completed) {
@@ -157,12 +247,16 @@ impl Replica {
                 // A snapshot has become durable.
                 self.events.commit(io, &self.node.raft);
                 self.node.advance_apply_to(self.state.index);
-            } else if self.node.has_ready() {
+            } else if !self.is_batching && self.node.has_ready() {
                 self.handle_ready(io);
             } else if let Some(message) = self.next_message() {
                 self.events.received(&message);
                 // The library rejects responses from nodes that are no longer members.
                 let _ = self.node.step(message);
+            } else if self.is_batching {
+                return;
+            } else if self.is_snapshot_due(&io.launch) {
+                self.take_snapshot(io);
             } else {
                 return self.clients.poll(io, &self.node, &mut self.state);
             }
@@ -183,7 +277,7 @@ impl Replica {
         self.events.role(io, &self.node.raft);
         let mut events = self.events.when_durable(&io.launch, &self.node.raft, &ready);
         let (last, _) = self.node.store().last();
-        self.node.mut_store().save(io, &ready);
+        let late_commit = self.node.mut_store().save(io, &ready);
         if let Some(first) = ready.entries().first() {
             if first.index <= last {
                 io.trace(term, "trunc", json!({"from_idx": first.index}));
@@ -194,6 +288,7 @@ impl Replica {
         }
         let installs = !ready.snapshot().is_empty();
         if installs {
+            self.unapplied.clear();
             let old = std::mem::replace(&mut self.state, State::restore(ready.snapshot()));
             if old.members_index != self.state.members_index {
                 events.push(("cfg", events::members(&io.launch, &self.state)));
@@ -207,18 +302,28 @@ impl Replica {
             self.clients.confirm(term, read);
         }
         let (immediate, messages) = (ready.take_messages(), ready.take_persisted_messages());
-        let committed = ready.take_committed_entries();
+        let was_idle = self.unapplied.is_empty();
+        self.unapplied.extend(ready.take_committed_entries());
         self.node.advance_append_async(ready);
         self.send(io, immediate);
 
-        let snapshot = self.apply(io, &committed);
-        if must_sync || snapshot.is_some() {
+        match io.launch.option("apply_delay_ms", Json::as_u64) {
+            0 => self.apply(io),
+            limit if was_idle => {
+                let delay = Duration::from_millis(io.random(0..limit));
+                io.set_timer("apply", delay);
+            }
+            _ => {}
+        }
+        if must_sync {
             self.sync_started = io.start_sync();
+        }
+        if let Some(record) = late_commit {
+            self.node.mut_store().write(io, &record);
         }
         if installs {
             self.install_sync = self.sync_started;
         }
-        events.extend(snapshot);
         let sync = self.sync_started;
         self.pending.push_back(Pending { sync, ready: number, term, events, messages });
     }
@@ -226,31 +331,46 @@ impl Replica {
     fn send(&mut self, io: &mut Io, messages: Vec<Message>) {
         for message in messages {
             if message.msg_type == MessageType::MsgSnapshot {
+                if is_set(&io.launch, "snapshot_failures") && io.random(0..2) == 0 {
+                    self.node.report_unreachable(message.to);
+                    self.node.report_snapshot(message.to, SnapshotStatus::Failure);
+                    continue;
+                }
                 let fields = events::snapshot(&io.launch, "send", message.get_snapshot());
                 io.trace(message.term, "snap", fields);
-                // If the snapshot is lost, the leader's next probe fails and it sends another.
-                self.node.report_snapshot(message.to, SnapshotStatus::Finish);
+                self.unreported.push(message.to);
             }
             let peer = io.launch.name(message.to).expect("a node of the cluster").to_owned();
             io.send(&peer, wire::body(&message));
         }
     }
 
-    /// Applies committed entries, and may then take a snapshot. Returns the snapshot's trace event.
-    fn apply(&mut self, io: &mut Io, entries: &[Entry]) -> Option<Event> {
-        let last = entries.last()?.index;
-        for entry in entries {
+    fn apply(&mut self, io: &mut Io) {
+        let entries = std::mem::take(&mut self.unapplied);
+        let Some(last) = entries.last() else { return };
+        for entry in &entries {
             self.apply_entry(io, entry);
         }
-        self.node.advance_apply_to(last);
-        let previous = self.node.store().snapshot_index();
+        self.node.advance_apply_to(last.index);
+    }
+
+    fn is_snapshot_due(&self, launch: &Launch) -> bool {
+        let (log, applied) = (self.node.store(), self.state.index);
+        let previous = log.snapshot_index();
         // A new member ignores a snapshot whose configuration does not include it.
-        let is_outdated = previous > 0 && previous < self.state.members_index;
-        (is_outdated || last - previous >= self.snapshot_entries).then(|| {
-            let snapshot = self.state.snapshot();
-            self.node.mut_store().compact(io, &snapshot);
-            ("snap", events::snapshot(&io.launch, "take", &snapshot))
-        })
+        let is_outdated = (1..self.state.members_index).contains(&previous);
+        (is_outdated && is_set(launch, "renew_snapshots"))
+            || (previous + 1..=applied).contains(&log.requested_snapshot.get())
+            || applied - previous >= launch.option("snapshot_entries", Json::as_u64).max(1)
+    }
+
+    fn take_snapshot(&mut self, io: &mut Io) {
+        let snapshot = self.state.snapshot();
+        self.node.mut_store().compact(io, &snapshot);
+        self.sync_started = io.start_sync();
+        let events = vec![("snap", events::snapshot(&io.launch, "take", &snapshot))];
+        let (sync, term) = (self.sync_started, self.node.raft.term);
+        self.pending.push_back(Pending { sync, ready: 0, term, events, messages: Vec::new() });
     }
 
     fn apply_entry(&mut self, io: &mut Io, entry: &Entry) {
@@ -265,16 +385,23 @@ impl Replica {
             return self.clients.applied(io, entry, state.registers.apply(&command));
         }
         io.trace(term, "apply", fields);
-        if entry.entry_type == EntryType::EntryConfChangeV2 {
-            let change = ConfChangeV2::parse_from_bytes(&entry.data).or_exit("parse a change");
-            state.members = self.node.apply_conf_change(&change).or_exit("change the members");
-            state.members_index = entry.index;
-            io.trace(term, "cfg", events::members(&io.launch, state));
-            // The library lets a leader that is no longer a voter go on leading.
-            let raft = &self.node.raft;
-            if self.deposes_removed_leader && raft.state == StateRole::Leader && !raft.promotable() {
-                self.node.raft.become_follower(term, INVALID_ID);
+        let members = match entry.entry_type {
+            EntryType::EntryNormal => return,
+            EntryType::EntryConfChange => {
+                ConfChange::parse_from_bytes(&entry.data).map(|it| self.node.apply_conf_change(&it))
             }
+            EntryType::EntryConfChangeV2 => ConfChangeV2::parse_from_bytes(&entry.data)
+                .map(|it| self.node.apply_conf_change(&it)),
+        };
+        state.members = members.or_exit("parse a change").or_exit("change the members");
+        state.members_index = entry.index;
+        io.trace(term, "cfg", events::members(&io.launch, state));
+
+        // The library lets a leader that is no longer a voter go on leading.
+        let raft = &self.node.raft;
+        let is_removed = raft.state == StateRole::Leader && !raft.promotable();
+        if is_removed && is_set(&io.launch, "depose_removed_leader") {
+            self.node.raft.become_follower(term, INVALID_ID);
         }
     }
 }

@@ -1,0 +1,40 @@
+package main
+
+import (
+	"time"
+
+	"go.etcd.io/raft/v3"
+
+	ww "etcd-raft/whitewater"
+)
+
+// A leader reports a cause that it has seen in causeSamples successive samples.
+const (
+	causeInterval = 500 * time.Millisecond
+	causeSamples  = 8
+)
+
+// watchCauses reports the known ways in which a leader stays stuck. The signature of a liveness
+// violation does not tell them from new bugs, but that of an assertion does.
+func (n *node) watchCauses() {
+	samples := map[string]int{}
+	sample := func(cause string, holds bool) {
+		if samples[cause]++; !holds {
+			samples[cause] = 0
+		} else if samples[cause] == causeSamples {
+			n.events.event("assert", ww.Fields{"kind": "unreachable", "name": cause})
+		}
+	}
+
+	n.Every(causeInterval, func() {
+		status, snapshot := n.raft.Status(), n.storedSnapshot()
+		index, _, _ := metadata(snapshot)
+		_, isMember := status.Progress[status.ID]
+		isUnlisted := false
+		for id, progress := range status.Progress {
+			isUnlisted = isUnlisted || progress.Match < index && !lists(snapshot, id)
+		}
+		sample("a removed leader keeps leading", status.RaftState == raft.StateLeader && !isMember)
+		sample("a member needs a snapshot that does not list it", isUnlisted)
+	})
+}
