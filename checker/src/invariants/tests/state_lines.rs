@@ -159,10 +159,10 @@ fn lines_with_an_innocent_path_between_them_are_valid() {
         ),
         (
             "a crash leaves the log that a snapshot replaces",
-            "1 1 1 leader 1 111; 3 1 - follower 1 111; 1 2 - follower 1 111; 2 2 2 leader 1 12; \
-             1 2 - follower 2 12; 2 2 2 leader 2 12; \
-             3 2 - follower 1 111; 3 restarts; 3 2 - follower 2 ..1 'snapshot_term':2; \
-             3 2 - follower 2 .. 'snapshot_term':2",
+            "1 1 1 leader 1 111; 3 1 - follower 1 1; 2 2 2 candidate 1 1; 3 2 2 follower 1 1; \
+             2 2 2 leader 1 12; 3 2 2 follower 1 12; 2 2 2 leader 2 12; \
+             1 2 - follower 1 111; 1 restarts; 1 2 - follower 2 ..1 'snapshot_term':2; \
+             1 2 - follower 2 .. 'snapshot_term':2",
         ),
     ] {
         let outcomes = judge(script);
