@@ -35,6 +35,7 @@ mod setup;
 mod situation;
 mod surroundings;
 pub mod symptom;
+mod triggers;
 mod used_files;
 mod wall_limit;
 mod workloads;

@@ -22,7 +22,7 @@ impl Prepared {
                 warnings.push(format!("not injected: {why}"));
             }
         }
-        warnings.extend(faults::unsupported_triggers(scenario, system, describe.as_ref()));
+        warnings.extend(super::triggers::unsupported_triggers(scenario, system, describe.as_ref()));
         warnings.extend(self.idle_byzantine());
         let ignored = system.commands.iter().flat_map(|it| &it.ignored);
         warnings.extend(

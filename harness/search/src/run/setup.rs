@@ -205,7 +205,7 @@ impl Prepared {
             ),
             confirmations: promised.map(|it| it.depth),
             block_interval: promised.map(|it| results::Span(it.block_interval)),
-            unsupported_triggers: super::faults::unsupported_triggers(
+            unsupported_triggers: super::triggers::unsupported_triggers(
                 &self.scenario,
                 &self.built.system,
                 describe,

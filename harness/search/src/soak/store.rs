@@ -21,7 +21,6 @@ pub(crate) mod code_coverage;
 pub(crate) mod earlier;
 pub(crate) mod folders;
 pub mod log;
-mod migrate;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};

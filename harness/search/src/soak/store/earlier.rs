@@ -3,6 +3,8 @@
 //! Each soak passes them on in the field `memory` of its `summary.json`. Triage compares the
 //! current soak with them, to tell whether a failure is new, more frequent or gone.
 
+mod migrate;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
@@ -10,7 +12,7 @@ use cluster::secrets::seen;
 use judge::triage::memory::Memory;
 use serde::Deserialize;
 
-use super::migrate::{self, OldSummary};
+use self::migrate::OldSummary;
 use crate::soak::merge;
 use crate::soak::plan::{NOT_COMPARED, Plan};
 

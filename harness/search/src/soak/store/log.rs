@@ -3,6 +3,8 @@
 //! A line is appended in one write, after the files that it names are in place. However the harness
 //! exits, a run is finished if it has a complete line, and is otherwise repeated on resume.
 
+pub(super) mod migrate;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, Read as _, Seek as _, SeekFrom, Write as _};
@@ -19,7 +21,6 @@ use results::coverage::Coverage;
 use results::{Error, Overall};
 use serde::{Deserialize, Serialize};
 
-use super::migrate;
 use crate::change::attribute::Conclusion;
 use crate::files::stored::serde_as_array;
 use crate::guide::Origin;

@@ -8,7 +8,15 @@ use cluster::net::FaultId;
 use protocol::lockstep::StepFaults;
 use tracer::{DiskEffect, DiskFault};
 
-use super::node::StepEffect;
+/// What a node did to its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Operation {
+    /// A sync request or completion, depending on the disk model.
+    Sync,
+    Write,
+    /// A write or sync that failed.
+    Error,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct DiskFaults(Vec<Active>);
@@ -60,16 +68,20 @@ impl DiskFaults {
 
     /// Counts the operations of a step. Returns the faults that hit this incarnation for the first
     /// time, each with whether it is an error.
-    pub fn count(&mut self, effects: &[StepEffect], incarnation: u32) -> Vec<(FaultId, bool)> {
+    pub fn count(
+        &mut self,
+        step: impl Iterator<Item = Operation> + Clone,
+        incarnation: u32,
+    ) -> Vec<(FaultId, bool)> {
         let mut hits = Vec::new();
         for active in &mut self.0 {
             let effect = active.fault.effect;
-            let matches = |it: &&StepEffect| match effect {
-                DiskEffect::WriteError(_) => matches!(it, StepEffect::Write),
-                _ => matches!(it, StepEffect::Sync),
+            let counted = match effect {
+                DiskEffect::WriteError(_) => Operation::Write,
+                _ => Operation::Sync,
             };
-            let count = effects.iter().filter(matches).count() as u64;
-            let has_failed = effects.iter().any(|it| matches!(it, StepEffect::DiskError));
+            let count = step.clone().filter(|it| *it == counted).count() as u64;
+            let has_failed = step.clone().any(|it| it == Operation::Error);
 
             let is_error = effect != DiskEffect::Stall;
             let is_hit = match is_error {
@@ -87,7 +99,7 @@ impl DiskFaults {
 
 #[cfg(test)]
 mod tests {
-    use super::StepEffect::{DiskError, Sync, Write};
+    use super::Operation::{Error, Sync, Write};
     use super::*;
 
     const ID: FaultId = FaultId(1);
@@ -96,12 +108,12 @@ mod tests {
     fn an_error_counts_only_if_it_was_asked_for() {
         let mut faults = DiskFaults::default();
         faults.add(ID, DiskFault::new(DiskEffect::WriteError(5), 1, true));
-        assert_eq!(faults.count(&[Sync, DiskError], 0), []);
+        assert_eq!(faults.count([Sync, Error].into_iter(), 0), []);
         assert_eq!(faults.errors().write_error, None);
 
-        assert_eq!(faults.count(&[Write], 0), []);
+        assert_eq!(faults.count([Write].into_iter(), 0), []);
         assert_eq!((faults.errors().write_error, faults.errors().sync_error), (Some(5), None));
-        assert_eq!(faults.count(&[DiskError], 0), [(ID, true)]);
+        assert_eq!(faults.count([Error].into_iter(), 0), [(ID, true)]);
         assert_eq!(faults.errors().write_error, None);
     }
 
@@ -109,11 +121,11 @@ mod tests {
     fn a_stall_blocks_each_incarnation_from_its_first_sync_until_the_heal() {
         let mut faults = DiskFaults::default();
         faults.add(ID, DiskFault::new(DiskEffect::Stall, 1, false));
-        assert_eq!(faults.count(&[Write, Sync], 0), []);
-        assert_eq!(faults.count(&[Sync], 0), [(ID, false)]);
+        assert_eq!(faults.count([Write, Sync].into_iter(), 0), []);
+        assert_eq!(faults.count([Sync].into_iter(), 0), [(ID, false)]);
         assert!(faults.blocks(0) && !faults.blocks(1));
 
-        assert_eq!(faults.count(&[Sync], 1), [(ID, false)]);
+        assert_eq!(faults.count([Sync].into_iter(), 1), [(ID, false)]);
         assert!(faults.blocks(1) && faults.heal(ID) && !faults.blocks(1));
     }
 }

@@ -16,6 +16,7 @@ use protocol::message::Envelope;
 use results::script::Point;
 use serde_json::{Map, Value as Json};
 
+use super::disk_faults::Operation;
 use super::limits;
 use super::machine::{Lockstep, Timer};
 use super::node::{Addressee, Delivery, Message, Step, StepEffect, StepEnd};
@@ -113,7 +114,11 @@ impl Lockstep {
             file: String::new(),
             is_error,
         };
-        let hits = node.disk_faults.count(&step.effects, incarnation);
+        let operations = step.effects.iter().filter_map(|it| match it {
+            StepEffect::Disk(operation) => Some(*operation),
+            _ => None,
+        });
+        let hits = node.disk_faults.count(operations, incarnation);
         let hits = Vec::from_iter(hits.into_iter().map(hit));
         if !hits.is_empty() {
             self.dispatch(Event::DiskHits(hits));
@@ -226,7 +231,7 @@ impl Lockstep {
         let node = &mut self.nodes[at];
         let Some(pipe) = &node.pipe else { return Ok(()) };
         match effect {
-            StepEffect::Sync => {
+            StepEffect::Disk(Operation::Sync) => {
                 if self.sim.disk == Disk::LateSync {
                     node.syncs
                         .ask(self.sim.now, self.disks.takes(at, node.syncs_asked, self.sim.now));
@@ -234,7 +239,9 @@ impl Lockstep {
                 }
                 Ok(())
             }
-            StepEffect::Write | StepEffect::DiskError | StepEffect::Other => Ok(()),
+            StepEffect::Disk(Operation::Write)
+            | StepEffect::Disk(Operation::Error)
+            | StepEffect::Other => Ok(()),
 
             StepEffect::Trace(range) => {
                 if !self.records_whole_steps() {

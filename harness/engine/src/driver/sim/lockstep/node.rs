@@ -21,7 +21,7 @@ use rustc_hash::FxHashMap;
 
 use super::clock::NodeClock;
 use super::disk::Syncs;
-use super::disk_faults::DiskFaults;
+use super::disk_faults::{DiskFaults, Operation};
 use super::limits;
 use super::pipe::{Filled, Pipe};
 use crate::coordinator::event::{ClientIndex, HaltPoint, Nanos};
@@ -199,10 +199,7 @@ pub(super) enum StepEffect {
         text: Range<usize>,
     },
     Trace(Range<usize>),
-    /// A sync request or completion, depending on the disk model.
-    Sync,
-    Write,
-    DiskError,
+    Disk(Operation),
     /// An effect that only counts towards `halt_after`.
     Other,
 }
@@ -544,9 +541,9 @@ fn note(
             }
         }
         Effect::Trace(event) => StepEffect::Trace(part(event)),
-        Effect::Fsync => StepEffect::Sync,
-        Effect::Write { .. } => StepEffect::Write,
-        Effect::DiskError => StepEffect::DiskError,
+        Effect::Fsync => StepEffect::Disk(Operation::Sync),
+        Effect::Write { .. } => StepEffect::Disk(Operation::Write),
+        Effect::DiskError => StepEffect::Disk(Operation::Error),
         Effect::Apply { .. } | Effect::Other => StepEffect::Other,
     })
 }
