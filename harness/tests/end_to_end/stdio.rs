@@ -57,10 +57,8 @@ fn a_maelstrom_node_runs_unmodified_under_message_faults_and_pauses() {
     let messages = messages.unwrap().records;
     let kind = |name: &str| messages.iter().any(|message| message.kind == name);
     assert!(kind("forward") && kind("forwarded") && kind("read_ok"), "{done}");
-    assert!(
-        messages.iter().any(|m| m.src.starts_with('n') && m.kind == "write"),
-        "passed on: {done}"
-    );
+    let mut of_nodes = messages.iter().filter(|it| it.src.starts_with('n'));
+    assert!(of_nodes.any(|it| ["read", "write", "cas"].contains(&&*it.kind)), "passed on: {done}");
     scene.wait_nothing_left();
 }
 

@@ -85,7 +85,7 @@ fn a_crash_is_identified_by_the_signal_that_the_process_did_not_survive() {
     for (traits, cause) in [
         ("", "SIGSEGV in in_own_code"),
         ("libc+exits", "SIGSEGV in in_a_libc_call"),
-        ("quits", "cannot go on"),
+        ("quits", "cannot go on [with code 3]"),
         ("panics", "no table"),
     ] {
         let verdict = scene.whitewater(&format!("{RUN}=crashes+{traits} --format json")).json();

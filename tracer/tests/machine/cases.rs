@@ -145,7 +145,8 @@ fn procfs_is_deterministic() {
 fn programs_wait_for_many_descriptors() {
     let mut cluster = Cluster::new(1, &[&["wait", "300"]]);
     cluster.run(SECOND);
-    assert_eq!(cluster.printed(0), format!("{OPEN_FILES} files may be open\nready\n"));
+    let limit = getrlimit(Resource::RLIMIT_NOFILE).unwrap().1.min(1 << 17);
+    assert_eq!(cluster.printed(0), format!("{limit} files may be open\nready\n"));
 }
 
 fn a_hangup_is_no_exceptional_condition() {
