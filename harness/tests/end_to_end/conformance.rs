@@ -68,6 +68,9 @@ fn each_defect_fails_its_rule() {
     let scene = Scene::new("conform");
     assert_named(&scene, "lockstep", FEATURES, LOCKSTEP.split(", ").take(QUICK));
 
+    // A node that cannot serve alone shows pipelining with its refusals.
+    assert_eq!(failures(&scene, "lockstep", FEATURES, "needs-peers", " --rule M4"), [""; 0]);
+
     // The node traces no elections. If it claims to be a Raft, none of its runs can be decided.
     let system = scene.file("raft.toml", system_file("lockstep", FEATURES, "none", "raft"));
     let done = scene.whitewater(&format!("conform {system} --rule T7")).expect(1);

@@ -1,7 +1,7 @@
 //! Experiments on a single process: configurations, exit codes, raw requests and the disk.
 //!
 //! Each experiment first establishes that the node handles the ordinary form of its input. If the
-//! node cannot form a single-node cluster, the rules are reported as not reached.
+//! node cannot form a single-node cluster, the rules that need a write are not reached.
 
 use std::time::{Duration, Instant};
 
@@ -20,6 +20,8 @@ use crate::conform::Status;
 const WATCH: Duration = Duration::from_millis(300);
 /// The number of steps after which a node is assumed to have no pending work.
 const SETTLE_STEPS: usize = 3;
+/// The number of pipelined requests.
+const BATCH: usize = 3;
 
 struct Bench<'a> {
     subject: &'a Subject<'a>,
@@ -175,7 +177,9 @@ impl Bench<'_> {
     }
 
     fn requests(&mut self) -> Result<()> {
-        let Some(mut session) = self.serving(Rule::Pipelining, "real")? else { return Ok(()) };
+        let Some(mut session) = self.serving(Rule::Pipelining, "real")? else {
+            return self.refusals();
+        };
         if let Some(event) = &session.mistimed {
             self.found
                 .fail(Rule::TraceHead, format!("`t_ns` is not the step's `now_ns` in {event}"));
@@ -198,18 +202,11 @@ impl Bench<'_> {
             self.found.require(Rule::Addressing, is_swapped, format!("{request} got {reply}"));
         }
 
-        let _first = (self.subject.mode == Mode::Tcp).then(|| session.reconnect());
-        let batch = [1001, 1002, 1003].map(|id| {
-            request["body"]["msg_id"] = id.into();
-            request.clone()
-        });
-        let replies = session.exchange(&batch).len();
-        let detail =
-            format!("{} requests that a client sent at once got {replies} replies", batch.len());
-        self.found.require(Rule::Pipelining, replies >= batch.len(), detail);
+        let replies = self.replies_to_batch(&mut session, &request);
+        let detail = format!("{BATCH} requests that a client sent at once got {replies} replies");
+        self.found.require(Rule::Pipelining, replies >= BATCH, detail);
 
-        for id in
-            [0, u64::MAX].into_iter().filter(|_| replies == batch.len() && !self.subject.is_plain())
+        for id in [0, u64::MAX].into_iter().filter(|_| replies == BATCH && !self.subject.is_plain())
         {
             request["body"]["msg_id"] = id.into();
             let reply = session.ask(request["body"].clone());
@@ -220,6 +217,32 @@ impl Bench<'_> {
             );
         }
         Ok(())
+    }
+
+    /// Tests pipelining on a node that cannot serve alone. A refusal is a reply too, but the node
+    /// may also wait for a leader, so silence proves nothing.
+    fn refusals(&mut self) -> Result<()> {
+        if !self.subject.applies(Rule::Pipelining) || !self.subject.has_registers {
+            return Ok(());
+        }
+
+        let mut session = self.start(|_| ())?;
+        let request = session.envelope(self.write(2));
+        if session.open() && self.replies_to_batch(&mut session, &request) >= BATCH {
+            self.found.pass(Rule::Pipelining);
+        }
+        Ok(())
+    }
+
+    /// Sends copies of a request at once, over TCP on a second connection.
+    fn replies_to_batch(&self, session: &mut Session, request: &Json) -> usize {
+        let _first = (self.subject.mode == Mode::Tcp).then(|| session.reconnect());
+        let batch: [Json; BATCH] = std::array::from_fn(|at| {
+            let mut copy = request.clone();
+            copy["body"]["msg_id"] = (1001 + at).into();
+            copy
+        });
+        session.exchange(&batch).len()
     }
 
     /// Repeats a write after another client, with the same `msg_id`, has overwritten it.
