@@ -122,9 +122,12 @@ impl DurableBeforeSent {
         }
 
         match &event.kind {
-            // A truncation may have overtaken this fsync, so the log need not show it.
             TraceKind::Synced(synced) if event.head.term < state.term => {
-                self.messages.synced(Place::new(node, &event.head), synced.idx);
+                self.messages.synced_late(
+                    Place::new(node, &event.head),
+                    event.head.term,
+                    synced.idx,
+                );
             }
             TraceKind::Vote(_) if cluster.supply.is_early("vote") => {}
             TraceKind::Vote(vote) if vote.granted && !vote.pre => {

@@ -28,7 +28,7 @@ pub(super) fn mark_overtaken(
     node: NodeIndex,
     table: &mut EntryTable,
 ) -> u64 {
-    let has_idx = |it: &Truncation| it.unsynced.iter().any(|entry| entry.idx == idx);
+    let has_idx = |it: &Truncation| it.removed.contains(&idx);
     let Some(first) = truncations.iter().position(has_idx) else { return idx };
 
     let mut kept = idx;
@@ -36,7 +36,7 @@ pub(super) fn mark_overtaken(
         for entry in truncation.unsynced.iter().filter(|it| it.idx <= kept) {
             table.get_mut(*entry).into_iter().for_each(|it| it.stored |= 1 << node);
         }
-        kept = kept.min(truncation.from_idx.saturating_sub(1));
+        kept = kept.min(truncation.removed.start().saturating_sub(1));
     }
     kept
 }

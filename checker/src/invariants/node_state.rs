@@ -1,6 +1,7 @@
 //! The state of one node, reconstructed from its trace.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::ops::RangeInclusive;
 
 use protocol::NodeId;
 use protocol::trace::{Append, TraceEvent, TraceKind};
@@ -18,7 +19,7 @@ pub(super) struct NodeState {
     pub term: u64,
     /// `None` while the log is unknown.
     pub log: Option<NodeLog>,
-    /// The truncations that have overtaken a pending fsync.
+    /// The truncations that may have overtaken a pending fsync.
     pub overtaking: Vec<Truncation>,
     /// Set if the node is known to lead.
     pub leading: Option<Leading>,
@@ -63,8 +64,17 @@ pub(super) struct NodeState {
 #[derive(Debug)]
 pub(super) struct Truncation {
     pub term: u64,
-    pub from_idx: u64,
+    pub removed: RangeInclusive<u64>,
     pub unsynced: Vec<EntryRef>,
+}
+
+impl Truncation {
+    /// The removal of the entries from `from_idx` on, which `log` still has.
+    pub fn of(log: &NodeLog, from_idx: u64, term: u64) -> Truncation {
+        let unsynced = from_idx.max(log.durable_to().saturating_add(1))..=log.last();
+        let unsynced = Vec::from_iter(unsynced.filter_map(|idx| log.at(idx)));
+        Truncation { term, removed: from_idx..=log.last(), unsynced }
+    }
 }
 
 /// The index that an `apply` event refers to.

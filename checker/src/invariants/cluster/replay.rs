@@ -136,7 +136,15 @@ impl Cluster {
             TraceKind::HardState(hard) => {
                 state.hard = Some(DurableVote { term, vote: hard.vote.clone() })
             }
-            TraceKind::Append(append) => self.on_append(place, event, append, update)?,
+            TraceKind::Append(append) => {
+                // A node may truncate for a later leader before it enters that term.
+                if let Some((it, entry)) = state.overtaking.last_mut().zip(append.ents.first())
+                    && entry.0 == *it.removed.start()
+                {
+                    it.term = it.term.max(entry.1);
+                }
+                self.on_append(place, event, append, update)?;
+            }
             TraceKind::Trunc(trunc) => {
                 if let Some(log) = &mut state.log {
                     // A node's own trace may truncate entries and append them again in one step.
@@ -144,13 +152,8 @@ impl Cluster {
                         update.lost = first_of_term(log, trunc.from_idx, term, &self.table);
                     }
 
-                    let from_idx = trunc.from_idx;
-                    let unsynced = from_idx.max(log.durable_to().saturating_add(1))..=log.last();
-                    let unsynced = Vec::from_iter(unsynced.filter_map(|idx| log.at(idx)));
-                    if !unsynced.is_empty() {
-                        state.overtaking.push(Truncation { term, from_idx, unsynced });
-                    }
-                    log.truncate(from_idx)?;
+                    state.overtaking.push(Truncation::of(log, trunc.from_idx, term));
+                    log.truncate(trunc.from_idx)?;
                 }
             }
             TraceKind::Synced(synced) => {
@@ -167,7 +170,7 @@ impl Cluster {
             TraceKind::Commit(commit) => self.on_commit(node, term, commit.idx),
             TraceKind::Apply(_) => state.applied = applied,
             TraceKind::Snap(snap) if snap.op == "take" || snap.op == "install" => {
-                self.on_snapshot(node, snap);
+                self.on_snapshot(node, term, snap);
             }
             TraceKind::Cfg(cfg) => self.on_cfg(node, term, cfg, update)?,
             TraceKind::Leader(leader) => {
@@ -282,7 +285,7 @@ impl Cluster {
         state.commit = state.commit.max(idx);
     }
 
-    fn on_snapshot(&mut self, node: NodeIndex, snap: &Snap) {
+    fn on_snapshot(&mut self, node: NodeIndex, term: u64, snap: &Snap) {
         let state = &mut self.nodes[node];
         state.snapshot = state.snapshot.max(snap.idx);
         state.snapshot_ever = state.snapshot_ever.max(snap.idx);
@@ -294,7 +297,11 @@ impl Cluster {
         let known =
             of_term.find(|(_, it)| it.ch == snap.ch || self.supply.from_states && !it.is_undone());
         if let Some(log) = &mut state.log {
+            let suffix = Truncation::of(log, snap.idx.saturating_add(1), term);
             log.install(snap, known.map(|(slot, _)| EntryRef { idx: snap.idx, slot }), &self.table);
+            if log.last() < *suffix.removed.end() {
+                state.overtaking.push(suffix);
+            }
         }
     }
 

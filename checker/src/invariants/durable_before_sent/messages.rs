@@ -27,6 +27,8 @@ pub(super) struct Messages {
 struct Durable {
     incarnation: u32,
     idx: u64,
+    /// By term, the highest index of an fsync that completed in a later term.
+    late: BTreeMap<u64, u64>,
     term: u64,
     votes: BTreeSet<NodeId>,
 }
@@ -49,6 +51,12 @@ impl Messages {
     pub fn synced(&mut self, place: Place, idx: u64) {
         let durable = self.durable(place.node(), place.incarnation);
         durable.idx = durable.idx.max(idx);
+    }
+
+    /// A truncation may have overtaken this fsync, so it counts only for its own term.
+    pub fn synced_late(&mut self, place: Place, term: u64, idx: u64) {
+        let highest = self.durable(place.node(), place.incarnation).late.entry(term).or_default();
+        *highest = idx.max(*highest);
     }
 
     pub fn push(&mut self, observed: ObservedFact<'_>, coverage: &mut Coverage) {
@@ -77,7 +85,8 @@ impl Messages {
     fn ack(&mut self, observed: ObservedFact<'_>, coverage: &mut Coverage) {
         let ObservedFact { place, term, fact, cluster } = observed;
         let Some(idx) = fact.idx else { return };
-        let mut durable = self.durable(place.node(), place.incarnation).idx;
+        let own = self.durable(place.node(), place.incarnation);
+        let mut durable = own.idx.max(own.late.get(&term).copied().unwrap_or(0));
         if !cluster.supply.is_partial() {
             let Some(state) = cluster.nodes.get(place.node()) else { return };
             let Some(now) = state.durable_to() else { return };

@@ -142,7 +142,7 @@ impl Entries {
             TraceKind::Commit(commit) if own.removed.is_some_and(|it| it.idx <= commit.idx) => {
                 own.removed = None;
             }
-            TraceKind::Synced(_) if !own.is_refilled => {}
+            TraceKind::Synced(synced) if !own.is_refilled || synced.idx < log.last() => {}
             // These end the step or begin another, so the log is what the step has left.
             TraceKind::Synced(_)
             | TraceKind::Commit(_)

@@ -127,10 +127,10 @@ impl Leaders {
         // A node whose trace may omit an fsync counts as a replica.
         let unknown = nodes(&|it| !cluster.emitted_by(it).synced || !cluster.is_replayed(it));
         let replicas = info.durable | incomplete | unknown;
-        // The leader counts in its latest configuration, which may follow the entry.
-        let mut later = cluster.configs.all().filter(|it| it.term == term && it.idx > idx);
+        // The leader counts in its own configuration, which may precede or follow that of the entry.
+        let mut others = cluster.configs.all().flat_map(|it| &it.reported);
         if cluster.configs.in_force(info.config)?.is_quorum(replicas)
-            || later.any(|it| it.reported.iter().any(|it| it.is_quorum(replicas)))
+            || others.any(|it| it.is_quorum(replicas))
         {
             return None;
         }

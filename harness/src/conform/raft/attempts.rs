@@ -197,15 +197,21 @@ impl Attempts<'_> {
     }
 
     fn situation(&self, record: &Record) -> Reached {
-        let stall = reached::stall(record, self.suite.terms.patience);
-        stall.map_or_else(|| (self.case.reached)(record), Ok)
+        self.stall(record).map_or_else(|| (self.case.reached)(record), Ok)
+    }
+
+    /// A lack of progress, unless the run also violates the case's own expectation.
+    fn stall(&self, record: &Record) -> Option<Situation> {
+        let is_violated =
+            || (self.case.reached)(record).is_ok_and(|it| it.outcome == Outcome::Violated);
+        reached::stall(record, self.suite.terms.patience).filter(|_| !is_violated())
     }
 
     /// The failure of the case's own expectation. A violation explains a lack of progress.
     fn unmet_expectation(&self, attempt: &Attempt) -> Option<StoredFinding> {
         let Situation { evidence: reason, outcome } = self.situation(&attempt.record).ok()?;
         let is_violation = attempt.verdict.verdict == Overall::Violation;
-        let signature = match reached::stall(&attempt.record, self.suite.terms.patience) {
+        let signature = match self.stall(&attempt.record) {
             Some(_) => Signature::new(RAFT_SUITE, format!("stall in {}", self.case.id)),
             None => Signature::new(RAFT_SUITE, self.case.id),
         };
