@@ -73,9 +73,15 @@ final class Machine extends BaseStateMachine {
     public long takeSnapshot() throws IOException {
         TermIndex last = getLastAppliedTermIndex();
         File file = storage.getSnapshotFile(last.getTerm(), last.getIndex());
-        try (var out = new AtomicFileOutputStream(file)) {
+        var out = new AtomicFileOutputStream(file);
+        try {
             out.write(store.snapshot());
+        } catch (IOException error) {
+            // `close` would rename the incomplete file.
+            out.abort();
+            throw error;
         }
+        out.close();
         register(file, last);
         return last.getIndex();
     }
