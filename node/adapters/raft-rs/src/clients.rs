@@ -62,7 +62,10 @@ impl Clients {
             "read" => {
                 // A context must never repeat, or a delayed response would confirm a later read.
                 self.reads_started += 1;
-                let context = format!("{} {}", launch.incarnation, self.reads_started).into_bytes();
+                // The leader tells the reads of all nodes apart by their contexts alone.
+                let context =
+                    format!("{} {} {}", launch.id, launch.incarnation, self.reads_started);
+                let context = context.into_bytes();
                 let count = |raft: &Raft<Log>| raft.pending_read_count() + raft.ready_read_count();
                 let before = count(raft);
                 node.read_index(context.clone());
