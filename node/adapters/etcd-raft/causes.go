@@ -17,6 +17,8 @@ const (
 // watchCauses reports the known ways in which a leader stays stuck. The signature of a liveness
 // violation does not tell them from new bugs, but that of an assertion does.
 func (n *node) watchCauses() {
+	// With a workaround, the same state would be a new bug.
+	stepsDown := ww.Option(n.Launch, "step_down_on_removal", true)
 	samples := map[string]int{}
 	sample := func(cause string, holds bool) {
 		if samples[cause]++; !holds {
@@ -34,7 +36,7 @@ func (n *node) watchCauses() {
 		for id, progress := range status.Progress {
 			isUnlisted = isUnlisted || progress.Match < index && !lists(snapshot, id)
 		}
-		sample("a removed leader keeps leading", status.RaftState == raft.StateLeader && !isMember)
-		sample("a member needs a snapshot that does not list it", isUnlisted)
+		sample("a removed leader keeps leading", status.RaftState == raft.StateLeader && !isMember && !stepsDown)
+		sample("a member needs a snapshot that does not list it", isUnlisted && !n.renewsSnapshots)
 	})
 }
