@@ -35,11 +35,23 @@ pub struct Confirmation {
     pub variables: BTreeMap<String, String>,
     /// Whether a try mostly waits, so that the tries can overlap without disturbing each other.
     pub is_idle: bool,
+    /// The pauses between its steps.
+    pub least_time: Duration,
 }
 
 type ShouldStop<'a> = &'a (dyn Fn() -> bool + Sync);
 
 impl Confirmation {
+    /// Why the tries cannot end within their limit, if they cannot.
+    pub fn obstacle(&self) -> Option<String> {
+        let rounds = if self.is_idle { 1 } else { TRIES as u32 };
+        let (each, limit) =
+            (Span(Duration::from_secs(self.least_time.as_secs())), Span(TIME_LIMIT));
+        (self.least_time * rounds > TIME_LIMIT).then(|| {
+            format!("its {TRIES} tries of {each} do not fit into {limit}: shrink the run first")
+        })
+    }
+
     /// # Errors
     /// Why the script stays unconfirmed.
     pub fn run(&self, script: &str, should_stop: ShouldStop<'_>) -> Result<(), String> {
@@ -151,6 +163,7 @@ mod tests {
             needed: [("server".to_owned(), String::new())].into(),
             variables: BTreeMap::new(),
             is_idle: false,
+            least_time: Duration::ZERO,
         }
     }
 
@@ -163,6 +176,16 @@ mod tests {
             "echo >>count; [ $(wc -l <count) = 5 ] || exit 1; echo UNDECIDED: a race; exit 3";
         assert!(run(flaky).unwrap_err().ends_with("try 5 of 5 exited with 3 (a race)"));
         assert!(confirmation(BTreeMap::new()).run("exit 1", &|| true).is_err());
+    }
+
+    #[test]
+    fn tries_that_cannot_end_in_time_are_not_begun() {
+        let lasting = |seconds, is_idle| {
+            let least_time = Duration::from_secs(seconds);
+            Confirmation { least_time, is_idle, ..confirmation(BTreeMap::new()) }.obstacle()
+        };
+        assert!(lasting(40, false).unwrap().contains("5 tries of 40s"));
+        assert_eq!([lasting(30, false), lasting(40, true)], [None, None]);
     }
 
     #[test]

@@ -117,6 +117,7 @@ impl Script {
             mask: case.secrets.mask(),
             registers: Registers::new(case.manifest.scenario.init.as_deref()),
             commands: 0,
+            pauses_ms: 0,
             has_concurrency: false,
             sql_probe: None,
             obstacles: obstacles.clone(),
@@ -143,6 +144,10 @@ impl Script {
     /// Runs it on the recorded build, if that is safe.
     pub fn confirm(&mut self, frontend: &dyn Frontend, should_stop: &(dyn Fn() -> bool + Sync)) {
         if let (Some(confirmation), Some(text)) = (self.confirmation.take(), self.text()) {
+            if let obstacle @ Some(_) = confirmation.obstacle() {
+                self.unconfirmed = obstacle;
+                return;
+            }
             frontend.step(&format!("running the script {TRIES} times on the recorded build"));
             self.unconfirmed = confirmation.run(&text, should_stop).err();
         }
@@ -243,6 +248,8 @@ struct Writer<'a> {
     endings: BTreeMap<(u64, usize), String>,
     /// The workload's requests that have a command.
     commands: usize,
+    /// The sum of the pauses between its steps.
+    pauses_ms: u64,
     /// Whether a request began before the previous one had ended.
     has_concurrency: bool,
     /// Present for the SQL client: a read of its table.
@@ -350,6 +357,7 @@ impl Writer<'_> {
 
             let pause = ((step.time - std::mem::replace(&mut last, step.time)) / 1_000_000)
                 .min(PAUSE_MAX_MS);
+            self.pauses_ms += pause;
             let title = truncate(&self.shown(&step.text), TITLE_CHARS);
             let title = Step::plain(&title);
             self.code += &format!("\nstep {pause} {}\n", quoted(&format!("{number}. {title}")));
@@ -578,6 +586,7 @@ impl Writer<'_> {
                 needed: self.cluster.needed,
                 variables: secrets.into_iter().filter_map(|(name, it)| Some((name, it?))).collect(),
                 is_idle: self.requests.symptom == Symptom::Outage,
+                least_time: std::time::Duration::from_millis(self.pauses_ms),
             }),
         };
         Script {
