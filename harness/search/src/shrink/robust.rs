@@ -52,7 +52,30 @@ pub fn choose(
     let run = Launcher { question: Some(question), ..job.launcher }.run(smallest)?.run_dir;
     let casting = Casting::of(&run);
     let _ = std::fs::remove_dir_all(run.path());
-    race(&candidates(smallest, larger, &casting.ok()?), vary, failing)
+    let winner = race(&candidates(smallest, larger, &casting.ok()?), vary, failing)?;
+
+    let always_fails = |scenario: &Settings| {
+        let others = (0..FIRST_SEEDS).map(|it| vary(scenario, SEEDS_MAX + it));
+        !failing(others.chain([scenario.clone()]).collect()).contains(&false)
+    };
+    Some(without_spare_faults(winner, smallest.fault.len(), always_fails))
+}
+
+/// A predecessor can win through one of its faults, and still has the others that the passes removed
+/// later. Removes those, down to `least`.
+fn without_spare_faults(
+    mut winner: Settings,
+    least: usize,
+    always_fails: impl Fn(&Settings) -> bool,
+) -> Settings {
+    for at in (0..winner.fault.len()).rev() {
+        let mut fewer = winner.clone();
+        fewer.fault.remove(at);
+        if fewer.fault.len() >= least && always_fails(&fewer) {
+            winner = fewer;
+        }
+    }
+    winner
 }
 
 /// `smallest`, and its rivals in order of preference.
@@ -122,6 +145,19 @@ fn race<T: Clone>(
 
 #[cfg(test)]
 mod tests {
+    use results::Settings;
+
+    #[test]
+    fn a_larger_winner_keeps_only_the_faults_that_it_needs() {
+        let fault = |kind| toml::from_str(&format!("kind = '{kind}'\nat = '1s'")).unwrap();
+        let fault = ["kill", "stall", "pause", "kill"].map(fault).to_vec();
+        let winner = Settings { fault, ..Settings::default() };
+        let has_stall = |it: &Settings| it.fault.iter().any(|it| it.kind == "stall");
+        let left = |least| super::without_spare_faults(winner.clone(), least, has_stall).fault;
+        assert_eq!(left(1), winner.fault[1..2]);
+        assert_eq!(left(4), winner.fault);
+    }
+
     #[test]
     fn the_candidate_with_the_most_failing_seeds_wins_and_the_first_wins_a_tie() {
         let winner = |periods: &[u64]| {
