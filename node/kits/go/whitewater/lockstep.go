@@ -3,6 +3,7 @@ package whitewater
 import (
 	"bufio"
 	"os"
+	"runtime"
 	"syscall"
 	"time"
 )
@@ -40,6 +41,9 @@ type completion struct {
 }
 
 func (n *Node) runLockstep() {
+	// Steps are sequential, and idle threads would spend a quarter of the CPU time looking for work.
+	runtime.GOMAXPROCS(1)
+
 	s := &stepper{out: bufio.NewWriter(os.Stdout)}
 	n.now = func() time.Duration { return s.step.Now }
 	n.send = func(message envelope) { s.effect(message) }
