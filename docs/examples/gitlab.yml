@@ -42,7 +42,7 @@ whitewater:
         whitewater soak --for 5m --system system.toml --base "$base/system.toml" --known known.toml
       else
         whitewater conform system.toml
-        whitewater run --system system.toml --mode lockstep --seed 1..101 --until violation
+        whitewater soak --for 5m --system system.toml --mode lockstep --known known.toml
       fi
   after_script:
     # The copy lacks the secrets. It needs the variables that the runs had, so set those for the whole job.

@@ -166,6 +166,13 @@ const MEANINGS: &[Meaning] = &[
         remedy: Remedy::QuietMachine,
     },
     Meaning {
+        name: "raft-suite",
+        question: "whether the nodes behave as a case of the Raft suite expects",
+        expected: "the nodes follow the rule of Raft that the case tests",
+        violated: "Hard case failed: the nodes broke a rule of Raft, or stalled, in a scripted situation.",
+        remedy: Remedy::WholeRun,
+    },
+    Meaning {
         name: "confidentiality",
         question: "whether encrypted links resist a man in the middle",
         expected: "a node refuses a public key that its peer has not signed",

@@ -22,7 +22,6 @@ pub mod checkpoints;
 pub mod code_coverage;
 pub mod compressed;
 pub mod coverage;
-pub mod coverage_events;
 pub mod date;
 pub mod derived;
 pub mod entry_ops;

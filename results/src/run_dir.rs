@@ -248,12 +248,6 @@ impl RunDir {
         RunDir { group: Some(group), ..self.clone() }
     }
 
-    /// `sightings.jsonl`: the [coverage events](crate::coverage_events) of a traced run with the
-    /// heuristic `feedback`.
-    pub fn sightings(&self) -> PathBuf {
-        self.path.join("sightings.jsonl")
-    }
-
     /// `marks.jsonl`.
     pub fn marks(&self) -> PathBuf {
         self.path.join("marks.jsonl")

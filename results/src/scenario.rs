@@ -6,6 +6,7 @@
 //! would silently test something else.
 
 mod byzantine;
+mod case;
 mod choices;
 mod episode;
 mod fork;
@@ -23,9 +24,10 @@ use serde::{Deserialize, Deserializer};
 use serde_json::Value as Json;
 
 pub use byzantine::ByzantineNodes;
+pub use case::CaseRun;
 pub use choices::{Draws, Mark, Mode, TimingKeys};
 pub use episode::{Aftermath, Episode};
-pub use fork::{Fork, SiteName};
+pub use fork::Fork;
 pub use maelstrom::{LatencyDist, Topology};
 pub use overrides::Overrides;
 
@@ -265,6 +267,8 @@ scenario_keys! {
         episode: Option<Vec<Episode>>,
         /// A case of the Raft suite, which the seed varies. Its script replaces the random faults.
         situation: Option<String>,
+        /// A case of the Raft suite, which is run and judged as by `conform --raft`.
+        case: Option<CaseRun>,
         /// Whether a node name that has stood for the leader keeps its node in the rest of the script.
         keep_roles: Option<bool>,
         /// Whether a JVM runs copies of its classes that have sites. Default: if the run uses sites.

@@ -90,6 +90,7 @@ fn with_keys(scenario: &Settings, comments: &[String], keys: &[&str]) -> String 
         ("topology", json!(scenario.topology)),
         ("min_ok_fraction", json!(scenario.min_ok_fraction)),
         ("situation", json!(scenario.situation)),
+        ("case", json!(scenario.case)),
         ("keep_roles", json!(scenario.keep_roles)),
         ("jvm_sites", json!(scenario.jvm_sites)),
         ("mark", json!(scenario.mark)),

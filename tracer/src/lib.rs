@@ -127,7 +127,7 @@ pub use {
     fs::faults::DiskFaultHit,
     fs::loss::{FileLoss, PowerLoss},
     fs::outside::{AccessKind, OutsideAccess},
-    fs::watch::{CrashPoint, FileEvent, FileFilter, FileOp},
+    fs::watch::{FileEvent, FileFilter, FileOp},
     kernel::{caveat::Caveat, journal::Journal},
     launch::{helper::run_if_asked, spawn::spawn},
     machine::{api::Machine, courier::Courier},

@@ -94,9 +94,14 @@ pub(crate) fn status(thread: Pid) -> String {
 
 /// A thread's ID in its own PID namespace.
 pub(crate) fn inner_tid(thread: Pid) -> Option<u32> {
+    namespace_ids(thread).pop()?.try_into().ok()
+}
+
+/// A thread's ID in each of its PID namespaces, the outermost first.
+pub(crate) fn namespace_ids(thread: Pid) -> Vec<i32> {
     let status = status(thread);
-    let ids = status.lines().find_map(|line| line.strip_prefix("NSpid:"))?;
-    ids.split_whitespace().next_back()?.parse().ok()
+    let ids = status.lines().find_map(|line| line.strip_prefix("NSpid:")).unwrap_or_default();
+    ids.split_whitespace().filter_map(|id| id.parse().ok()).collect()
 }
 
 /// A field of the `fdinfo` of one of the tracer's own descriptors.

@@ -80,6 +80,19 @@ impl Draw {
         if from.is_empty() { None } else { from.get(self.below(from.len() as u64) as usize) }
     }
 
+    /// One of the items, with a probability proportional to its weight.
+    pub fn weighted<T>(
+        &mut self,
+        mut items: impl Iterator<Item = T> + Clone,
+        weight: impl Fn(&T) -> f64,
+    ) -> Option<T> {
+        let mut left = self.unit() * items.clone().map(|it| weight(&it)).sum::<f64>();
+        items.find(|it| {
+            left -= weight(it);
+            left < 0.0
+        })
+    }
+
     /// Fisher-Yates shuffle.
     pub fn shuffle<T>(&mut self, slice: &mut [T]) {
         for last in (1..slice.len()).rev() {

@@ -4,6 +4,7 @@
 //! part of the `results` API. The methods of their types are in the modules that use them.
 
 mod breach;
+mod case;
 mod hangs;
 mod host;
 mod migrate;
@@ -24,6 +25,7 @@ use serde_json::{Map, Value as Json};
 use workloads::Keys;
 
 pub use breach::BreachKind;
+pub use case::{CaseOutcome, CaseResult};
 pub use hangs::{Silence, Silences, Stack, UnfinishedStep};
 pub use host::{Entry, Host, Interface, Listing};
 pub use quorum::Quorum;
@@ -228,6 +230,9 @@ pub struct Internal {
     pub quorum: Option<Quorum>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unfinished_step: Option<UnfinishedStep>,
+    /// For a scenario with the key `case`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub case: Option<CaseResult>,
     /// `model.needs_majority`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub needs_majority: bool,

@@ -104,7 +104,6 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         frontend: &Terminal,
         runtime: runtime.handle(),
         interrupts: &interrupts,
-        known: &known,
         is_known: &|verdict, run| {
             super::known::remainder(&known, verdict, Some(run)) == results::Overall::Valid
         },

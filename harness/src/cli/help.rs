@@ -180,7 +180,7 @@ pub fn score() -> String {
                     "published bugs of servers",
                 ),
                 (
-                    "whitewater score --bug old-answers-count --ablate aim,strikes",
+                    "whitewater score --bug old-answers-count --ablate aim,follow-ups",
                     "the effect of two heuristics",
                 ),
             ],

@@ -75,6 +75,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
             &history,
             &arguments.flags,
             (arguments.times, arguments.jobs),
+            &Default::default(),
             reproduce::Nodes::ByName,
             &arguments.output,
         );

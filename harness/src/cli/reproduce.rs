@@ -11,11 +11,12 @@ use checker::transactions::{Isolation, Requirement, Waivers};
 use clap::Args;
 use cluster::host::cpu_meter::CpuMeter;
 use judge::inputs::{Discovery, Subject};
+use judge::triage::known::Known;
 use judge::{CheckerChoice, HistoryRules, Init};
 use results::history::HistorySource;
 use results::{DEFAULT_OUT, PartialSettings, Span, exit_code};
 use search::executor::frontend::usage;
-use search::reproduce::{Anomaly, Limits, Outcome, Reproduction};
+use search::reproduce::{Anomaly, Limits, Outcome, Relation, Reproduction};
 use search::run::UsageError;
 use serde_json::{Value as Json, json};
 
@@ -49,6 +50,9 @@ pub struct Arguments {
     /// Parallel runs [default: the number of CPUs; 1 in real time].
     #[arg(long, help_heading = "Search", value_parser = clap::value_parser!(u32).range(1..=1000))]
     jobs: Option<u32>,
+    /// Known failures, which do not end the search (a TOML file; docs/guide/soak.md#known-failures).
+    #[arg(long, value_name = "FILE", help_heading = "Search")]
+    known: Option<PathBuf>,
     #[command(flatten)]
     flags: HistoryFlags,
     #[command(flatten)]
@@ -155,10 +159,11 @@ pub fn history_at(path: &Path) -> Result<Option<HistorySource>, UsageError> {
 
 /// Returns the exit code.
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
-    let Arguments { history, runs, jobs, flags, output } = arguments;
+    let Arguments { history, runs, jobs, known, flags, output } = arguments;
+    let known = super::known::read(known.as_deref()).map_err(usage)?;
     let name = shown(history);
     match history_at(history)? {
-        Some(source) => search(&source, flags, (*runs, *jobs), Nodes::ByRole, output),
+        Some(source) => search(&source, flags, (*runs, *jobs), &known, Nodes::ByRole, output),
         None if history.exists() => Err(usage(format!(
             "{name} is a run directory: use `whitewater replay`, or name the run's history.jsonl"
         ))
@@ -179,6 +184,7 @@ pub fn search(
     source: &HistorySource,
     flags: &HistoryFlags,
     (runs, jobs): (Option<u32>, Option<u32>),
+    known: &Known,
     nodes: Nodes,
     &OutputFlags { ref out, verbose, format }: &OutputFlags,
 ) -> anyhow::Result<u8> {
@@ -203,6 +209,7 @@ pub fn search(
     let outcome = reproduction.search(
         seed,
         Limits { budget, runs, jobs },
+        known,
         out,
         runtime.handle(),
         &Terminal,
@@ -225,13 +232,17 @@ pub fn search(
     }
 
     let budget = flags.shrink.unwrap_or(SHRINK_DEFAULT);
-    if let Some(hit) = outcome.hit.as_ref().filter(|it| it.is_same_kind && !budget.0.is_zero()) {
+    if let Some(hit) =
+        outcome.hit.as_ref().filter(|it| it.relation != Relation::Unrelated && !budget.0.is_zero())
+    {
         let signature = reproduction.signature(hit);
         match super::shrink::found_run(hit.run.path(), signature, (budget, jobs), format) {
             Ok(None) => {}
             Ok(Some((scenario, path))) => {
                 json["scenario"] = json!(path);
-                if let Some(others) = reproduction.others_in(scenario, runtime.handle()) {
+                if hit.relation == Relation::SameKind
+                    && let Some(others) = reproduction.others_in(scenario, runtime.handle())
+                {
                     let (others, run) = (listed(&others), shown(hit.run.path()));
                     output::print_note(&format!(
                         "the shrunk scenario shows another anomaly, {others}; the run {run} has the history's"
@@ -315,6 +326,15 @@ fn describe_miss(page: &mut Page, reproduction: &Reproduction, outcome: &Outcome
         let text = format!("{ok} of {all} operations succeeded; {faults}");
         page.item(0, (BOLD, "tested"), TEXT_AT, &text);
     }
+    if outcome.known > 0 {
+        let (runs, known) = (plural(outcome.known.into(), "run"), &outcome.known_signatures);
+        let list = Vec::from_iter(known.iter().map(|it| format!("`{it}`"))).join(", ");
+        let mut text = format!("{runs} had only known failures: {list}");
+        if known.iter().any(|it| reproduction.wanted.iter().any(|own| own.check == it.check())) {
+            text += ". The history violates such a check too: to accept those runs, omit --known";
+        }
+        page.item(0, (YELLOW, "known"), TEXT_AT, &text);
+    }
     if let Some(why) = &outcome.last_doubt {
         page.item(0, (YELLOW, "unknown"), TEXT_AT, &format!("the last inconclusive run, {why}"));
     }
@@ -324,7 +344,7 @@ fn describe_miss(page: &mut Page, reproduction: &Reproduction, outcome: &Outcome
         (false, "tried", "these cases, but no trace shows that they were reached"),
     ] {
         let cases = outcome.situations.iter().filter(|(_, it)| **it == is_reached);
-        let ids = Vec::from_iter(cases.map(|(id, _)| *id));
+        let ids = Vec::from_iter(cases.map(|(id, _)| id.as_str()));
         if !ids.is_empty() {
             page.item(0, (BOLD, label), TEXT_AT, &format!("{text}: {}", ids.join(", ")));
         }
@@ -353,24 +373,29 @@ fn print_outcome(reproduction: &Reproduction, outcome: &Outcome, verbose: bool) 
     page.line(String::new());
     verdict_text::write(&mut page, &hit.verdict, verbose);
     page.gap();
-    let text = match hit.is_same_kind {
-        true => {
+    let text = match &hit.relation {
+        Relation::SameKind => {
             let mut same = reproduction.wanted.clone();
             same.retain(|wanted| hit.found.iter().any(|it| wanted.is_same_kind(it)));
             let is_named = same.iter().any(|it| !it.names.is_empty());
             let what = if is_named { "kind of anomaly" } else { "check, which names no anomaly" };
             format!("reproduced in {runs}: the same {what}, a violation of {}", listed(&same))
         }
-        false => format!(
+        Relation::Explains(cause) => format!(
+            "reproduced in {runs}: a violation of `{cause}`, which explains the history's {}. No \
+             client of this run saw that anomaly",
+            listed(&reproduction.wanted)
+        ),
+        Relation::Unrelated => format!(
             "another kind of anomaly: {}; the violation of {} did not recur in {runs}",
             listed(&hit.found),
             listed(&reproduction.wanted)
         ),
     };
     page.item(0, (BOLD, "result"), TEXT_AT, &text);
-    let case = hit.situation.map(|id| format!(": {id}")).unwrap_or_default();
+    let case = hit.situation.as_ref().map(|id| format!(": {id}")).unwrap_or_default();
     page.item(0, (BOLD, "found by"), TEXT_AT, &format!("{}{case}", hit.tactic.summary()));
-    if !hit.is_same_kind {
+    if hit.relation == Relation::Unrelated {
         describe_miss(&mut page, reproduction, outcome);
     }
     output::print(page);
@@ -394,10 +419,15 @@ fn as_json(reproduction: &Reproduction, outcome: &Outcome, took: Duration, cpu: 
         "failed_attempts": outcome.failed,
         "seconds": took.as_secs_f64(),
         "cpu_seconds": cpu.as_secs_f64(),
-        "same_kind": hit.map(|hit| hit.is_same_kind),
+        "same_kind": hit.map(|hit| hit.relation != Relation::Unrelated),
+        "explained_by": hit.and_then(|hit| match &hit.relation {
+            Relation::Explains(cause) => Some(cause),
+            Relation::SameKind | Relation::Unrelated => None,
+        }),
+        "known_runs": outcome.known,
         "found": hit.map(|hit| &hit.found),
         "tactic": hit.map(|hit| hit.tactic),
-        "situation": hit.and_then(|hit| hit.situation),
+        "situation": hit.and_then(|hit| hit.situation.as_ref()),
         "scenario": null,
         "run": hit.map(|hit| hit.run.id()),
         "directory": hit.map(|hit| hit.run.path()),

@@ -153,7 +153,11 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
             page.item(0, (BOLD, "report"), TEXT_AT, &plain(&report.display().to_string()));
         }
         if verdict.verdict == Overall::Violation {
-            next_steps(page, &run, &moments);
+            // The expectation of a case needs its whole script.
+            let mut violated =
+                verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
+            let is_shrinkable = violated.any(|it| it.name != judge::signature::RAFT_SUITE);
+            next_steps(page, &run, &moments, is_shrinkable);
         }
     }
 }
@@ -225,11 +229,13 @@ pub fn typed(path: &str) -> Cow<'_, str> {
 }
 
 /// Writes the commands to investigate a violation.
-fn next_steps(page: &mut Page, run: &str, moments: &[Moment]) {
+fn next_steps(page: &mut Page, run: &str, moments: &[Moment], is_shrinkable: bool) {
     let run = &*typed(run);
-    page.item(0, (BOLD, "next"), TEXT_AT, "Find the smallest scenario that still fails:");
-    page.line(format!("{:TEXT_AT$}  whitewater shrink {}", "", quoted(run)));
-    page.paragraph(TEXT_AT, "Replay the run:");
+    if is_shrinkable {
+        page.item(0, (BOLD, "next"), TEXT_AT, "Find the smallest scenario that still fails:");
+        page.line(format!("{:TEXT_AT$}  whitewater shrink {}", "", quoted(run)));
+    }
+    page.item(0, (BOLD, if is_shrinkable { "" } else { "next" }), TEXT_AT, "Replay the run:");
     page.line(format!("{:TEXT_AT$}  whitewater replay {}", "", quoted(run)));
 
     if !moments.is_empty() {

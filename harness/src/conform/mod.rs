@@ -33,7 +33,6 @@ pub struct Request<'a> {
     pub frontend: &'a dyn Frontend,
     pub runtime: &'a Handle,
     pub interrupts: &'a Interrupts,
-    pub known: &'a judge::triage::known::Known,
     /// Whether a run has only known failures.
     pub is_known: &'a (dyn Fn(&results::RunVerdict, &results::RunDir) -> bool + Sync),
 }

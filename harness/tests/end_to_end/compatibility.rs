@@ -160,23 +160,16 @@ fn an_entry_that_quotes_another_wording_is_named() {
 
 #[test]
 #[ignore = "second tier"]
-fn a_guided_soak_merges_and_its_corpus_is_resumed() {
+fn a_soak_with_forks_merges_and_its_states_are_declined() {
     let scene = released("saved-corpus");
     let merged = scene.whitewater("soak merge soaks/guided --out merged --format json");
     let merged = merged.expect(VIOLATION).json();
-    let counts = json!([merged["runs"], merged["violations"], merged["discovery"]["branches"]]);
-    assert_eq!(counts, json!([24, 3, 5]));
+    let counts = json!([merged["runs"], merged["violations"]]);
+    assert_eq!(counts, json!([24, 3]));
 
     let flags = "--seed 2 --runs 1 --jobs 1 --shrink 0s --search guided --corpus soaks/guided";
     let done = scene.whitewater(&format!("soak scenarios/guided.toml {flags} --out next"));
-    assert!(done.words().contains("continuing from a corpus of"), "{done}");
-    let states = |soak: &str| {
-        let corpus = read_json(&crate::search::corpus(&scene.path(soak)));
-        let states = corpus["corpus"]["states"]["protocol"].as_object().unwrap();
-        BTreeSet::from_iter(states.keys().cloned())
-    };
-    let saved = states("soaks/guided");
-    assert!(saved.len() > 20 && saved.is_subset(&states("next/latest")), "{saved:?}");
+    assert!(done.words().contains("does not use the corpus of states"), "{done}");
 }
 
 #[test]

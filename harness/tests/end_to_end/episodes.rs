@@ -213,8 +213,9 @@ fn the_default_search_of_a_product_respects_what_the_user_set() {
 fn only_selects_the_sites_of_these_prefixes() {
     let Some(bench) = Bench::new(&GO) else { return };
     bench.write_system("[sites]\nonly = ['main.trim']\n");
-    let (_, run) = bench.script("heuristics = ['feedback']\nfaults = ['stall']\n", "--seed 1");
-    let sites = lines(&run.join("sightings.jsonl")).into_iter().filter(|it| it["is_site"] == true);
-    let names = BTreeSet::from_iter(sites.map(|it| it["what"].to_string()));
-    assert_eq!(Vec::from_iter(names), ["\"main.trim\""]);
+    let (_, run) = bench.script("faults = ['stall']\n", "--seed 1");
+    let mut stalls = lines(&run.join("faults.jsonl"));
+    stalls.retain(|it| it["fault"] == "stall" && it["op"] == "inject");
+    let names = stalls.iter().map(|it| it["trigger"]["event"]["function"].to_string());
+    assert_eq!(Vec::from_iter(BTreeSet::from_iter(names)), ["\"main.trim\""]);
 }

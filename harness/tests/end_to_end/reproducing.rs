@@ -97,6 +97,59 @@ fn a_replay_in_real_time_keeps_an_operation_at_the_node_of_its_fault() {
     }
 }
 
+/// A history in which a node forgets a write that it has acknowledged.
+fn lost_write() -> String {
+    let events =
+        [(0, "invoke :f :write :value 1"), (1, "ok :f :write :value 1")].into_iter().chain([
+            (2, "invoke :f :write :value 2"),
+            (3, "ok :f :write :value 2"),
+            (3000, "invoke :f :read"),
+            (3001, "ok :f :read :value 1"),
+        ]);
+    let line = |(ms, it): (u64, &str)| {
+        format!("{{:time {} :process 0 :node :a :type :{it}}}\n", ms * 1_000_000)
+    };
+    events.map(line).collect()
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_lost_entry_explains_a_lost_write_unless_it_is_known_and_a_stale_read_does_not() {
+    let scene = Scene::new("reproduce-explained");
+    scene.file("h.edn", lost_write());
+    let search = |flags: &str| {
+        let flags = format!("--nodes 5 --jobs 1 --budget 10m --shrink 0s --format json {flags}");
+        scene.whitewater(&format!("reproduce h.edn {flags}")).json()
+    };
+
+    let found = search("--bug commit-older-term --runs 40");
+    assert!(found["same_kind"] == true && found["explained_by"].is_string(), "{found}");
+    assert_eq!(search("--bug read-without-quorum --runs 8")["same_kind"], false);
+
+    scene.file("known.toml", "[[failure]]\nsignature = 'read-safety'\nmay_violate = ['linearizable']\nreason = 'open'\nuntil = 2999-01-01");
+    let ignored = search("--bug read-without-quorum --runs 8 --known known.toml");
+    assert!(ignored["found"].is_null() && ignored["known_runs"].as_u64() > Some(0), "{ignored}");
+
+    let flags = "--bug read-without-quorum --runs 8 --known known.toml --nodes 5 --jobs 1";
+    let said = scene.whitewater(&format!("reproduce h.edn {flags} --budget 10m")).words();
+    assert!(said.contains("had only known failures: `") && said.contains("`read-safety"), "{said}");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_history_has_the_links_of_its_partitions() {
+    let scene = Scene::new("history-links");
+    let fault = "kind = 'partition-halves', at = '100ms', for = '200ms', params = { effect = 'cut', links = ['n1->n2'] }";
+    scene.file("s.toml", format!("faults = []\nfault = [{{ {fault}, targets = ['n1', 'n2'] }}]"));
+    scene.whitewater(
+        "run s.toml --mode lockstep --nodes 3 --seed 1 --time-limit 500ms --min-ok 1 --out out",
+    );
+
+    let history = crate::search::lines(&scene.path("out/latest/history.jsonl"));
+    let injected = history.iter().find(|it| it["process"] == "nemesis").unwrap();
+    assert_eq!(injected["value"]["params"]["links"][0], "n1->n2");
+}
+
 #[test]
 #[ignore = "second tier"]
 fn a_miss_on_the_reference_raft_warns_and_says_what_it_tested() {
@@ -107,7 +160,7 @@ fn a_miss_on_the_reference_raft_warns_and_says_what_it_tested() {
 
     let words = done.words();
     let (_, miss) = words.split_once("not reproduced in 5 runs").unwrap();
-    for part in ["× partition", "deposed-leader", "bitflip"] {
+    for part in ["× partition", "stale-ack", "bitflip"] {
         assert!(miss.contains(part), "{part}: {words}");
     }
 }

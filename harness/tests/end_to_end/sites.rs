@@ -500,24 +500,6 @@ fn a_site_on_an_emulated_instruction_counts_each_hit_once() {
 
 #[test]
 #[ignore = "second tier"]
-fn a_branch_stalls_at_a_site_that_its_parent_reached() {
-    let Some(bench) = Bench::new(&GO) else { return };
-    let scenario = "faults = ['stall']\nheuristics = ['feedback']\noptions = { fixed = true }\n";
-    let (_, run) = bench.script(scenario, "--seed 1");
-    let sightings = lines(&run.join("sightings.jsonl"));
-    let last = sightings.iter().rfind(|it| it["is_site"] == true).expect("sites are recorded");
-    let (time, site) = (last["time"].as_u64().unwrap(), &last["what"]);
-    let branch = format!("[[branch]]\nat = '{time}ns'\nseed = 9\nstrike = 1\nsite = {site}\n");
-    let (done, run) = bench.script(&format!("{scenario}{branch}"), "--seed 1");
-    assert!(!done.is_violation(), "{done}");
-    let stalls = records(&run, "stall", "inject");
-    let first =
-        stalls.iter().find(|it| it["time"].as_u64() >= Some(time)).expect("a stall follows");
-    assert_eq!(&first["trigger"]["event"]["site"], site, "{first}");
-}
-
-#[test]
-#[ignore = "second tier"]
 fn shards_merge_their_coverage() {
     let Some(bench) = Bench::new(&C) else { return };
     let (scene, system) = (&bench.scene, bench.scene.path("system.toml"));

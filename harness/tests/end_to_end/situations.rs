@@ -3,6 +3,7 @@
 use results::exit_code::{USAGE, VALID, VIOLATION};
 use results::{PartialSettings, Settings};
 use search::run::{Prepared, resolve};
+use serde_json::json;
 
 use crate::raft_suite::paper_raft;
 use crate::scene::{Scene, read_json};
@@ -19,7 +20,7 @@ fn open(scene: &Scene, system_keys: &str, keys: &str) -> Vec<String> {
 
     let scenario: PartialSettings = toml::from_str(&format!("system = {path:?}\n{keys}")).unwrap();
     let settings: Settings = resolve(scenario.clone()).unwrap();
-    Prepared::new(settings).unwrap().open_situations(&scenario.keys())
+    Prepared::new(settings).unwrap().open_cases(&scenario.keys(), None).varied
 }
 
 #[test]
@@ -36,9 +37,10 @@ fn a_search_takes_only_situations_whose_settings_are_open() {
         (TRACED, "nodes = 3", [true, true, true, false, false]),
         (TRACED, "nodes = 5", [true, true, true, false, true]),
         (TRACED, "nodes = 1", [false; 5]),
-        (&format!("{TRACED}\ndefaults.nodes = 3"), "", [true, true, true, false, false]),
+        (&format!("{TRACED}\ndefaults.nodes = 3"), "", [true; 5]),
         (&format!("{TRACED}\nsizes = [3, 5]"), "", [true, true, true, false, true]),
-        (&format!("{TRACED}\ndefaults.rate = 7"), "", [true, false, false, true, false]),
+        (&format!("{TRACED}\ndefaults.rate = 7"), "", [true; 5]),
+        (TRACED, "rate = 7", [true, false, false, true, false]),
         (&format!("{TRACED}\npromises.pauses = false"), "", [false, false, true, true, false]),
         (&format!("{TRACED}\nkeys = 'integers'"), "", [true, true, false, true, false]),
         (&format!("{TRACED}\n{WITNESS}"), "", [true, true, true, false, false]),
@@ -73,6 +75,52 @@ fn a_soak_finds_a_flaw_in_a_situation_whose_scenario_repeats_it() {
     let scenario = folder.join("situations/7.toml");
     scene.whitewater(&format!("run {} --out out", scenario.display())).expect(VIOLATION);
     scene.whitewater("replay out/latest --out replays").expect(VIOLATION);
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_soak_begins_with_the_suite_whatever_its_default_size_and_the_next_one_continues() {
+    let scene = Scene::new("soak-suite");
+    let Some(system) = paper_raft(&scene, "") else { return };
+    let text = std::fs::read_to_string(&system).unwrap();
+    std::fs::write(&system, text.replace("defaults = {", "defaults = { nodes = 3,")).unwrap();
+
+    let night = |flags: &str| {
+        let soak =
+            format!("soak --system {system} --mode lockstep --jobs 1 --shrink 0s --pack none");
+        scene.whitewater(&format!("{soak} --runs 3 --out soaks --format json {flags}"))
+    };
+
+    let first = night("--seed 1").expect(VALID).json();
+    assert_eq!(first["raft_suite"]["reached"], json!(["stale-ack"]));
+    assert!(first["raft_suite"]["not_run"].as_array().unwrap().contains(&json!("figure-8")));
+    assert!(first["raft_suite"]["left_out"]["membership-steps"].is_string(), "{first}");
+
+    let second = night("--seed 11").expect(VALID).json();
+    assert_eq!(second["situations"], json!({ "figure-8": 1 }));
+
+    let fixed = night("--seed 21 --nodes 3").expect(VALID).json();
+    let why = fixed["raft_suite"]["left_out"]["figure-8"].as_str().unwrap();
+    assert!(why.starts_with("needs 5 nodes"), "{why}");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_case_has_its_own_expectation_in_any_run() {
+    let scene = Scene::new("named-case");
+    let Some(system) = paper_raft(&scene, "") else { return };
+    let run = |id: &str, flaw: &str| {
+        let file = scene.file("case.toml", format!("case = {{ id = '{id}', attempt = 0 }}"));
+        let flags = format!("--mode lockstep --seed 1 --env FLAW={flaw} --out out --format json");
+        scene.whitewater(&format!("run {file} --system {system} {flags}"))
+    };
+
+    run("idle-leader", "").expect(VALID);
+    let verdict = run("idle-leader", "heartbeat-keeps-timer").expect(VIOLATION).json();
+    assert_eq!(verdict["stats"]["signatures"], json!(["raft-suite: idle-leader"]));
+    scene.whitewater("check out/latest").expect(VIOLATION);
+    scene.whitewater("replay out/latest --out replays").expect(VIOLATION);
+    assert!(scene.whitewater("shrink out/latest").expect(USAGE).words().contains("whole script"));
 }
 
 #[test]

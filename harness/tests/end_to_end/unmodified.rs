@@ -55,32 +55,6 @@ fn the_same_seed_repeats_every_fault_and_every_answer() {
 
 #[test]
 #[ignore = "second tier"]
-fn a_branch_kills_a_node_at_a_sighted_file_operation() {
-    let scene = Scene::new("unmodified-crash-point");
-    let Some(system) = system(&scene) else { return };
-    let run = |out: &str, branch: &str| {
-        // The fault interval exceeds the run, so any fault comes from the branch.
-        let file = scene.file("s.toml", format!("heuristics = [\"feedback\"]\n{branch}"));
-        let flags = "--mode lockstep --nodes 3 --faults kill-one --fault-interval 1m --min-ok 1";
-        let args = format!("run {file} --system {system} {flags} --time-limit 2s --seed 1");
-        scene.whitewater(&format!("{args} --out {out}")).expect(VALID);
-        scene.path(out).join("latest")
-    };
-    let sightings = lines(&run("plain", "").join("sightings.jsonl"));
-    let is_write = |it: &&Json| it["what"].as_str().unwrap().starts_with("write ");
-    let point = sightings.iter().rfind(is_write).expect("no write was sighted");
-    let (time, node) = (point["time"].as_u64().unwrap(), point["node"].as_str().unwrap());
-    let (number, after) = (&node[1..], &point["halt_after"]);
-    let branch = format!("at = \"{time}ns\"\nseed = 5\nstrike = {number}\nhalt_after = {after}");
-    let struck = run("struck", &format!("[[branch]]\n{branch}\n"));
-    assert!(lines(&struck.join("sightings.jsonl")).contains(point), "{point}");
-    let marks = lines(&struck.join("marks.jsonl"));
-    let exit = marks.iter().find(|it| it[1] == node && it[2]["exit"] == 0).unwrap();
-    assert!((time..time + 2_000_000).contains(&exit[0].as_u64().unwrap()), "{point} {exit}");
-}
-
-#[test]
-#[ignore = "second tier"]
 fn a_traced_run_prints_its_cpu_time_and_has_the_defaults_in_the_help() {
     let scene = Scene::new("unmodified-defaults");
     if !allows_with(&scene, "traced-programs", Some("python3")) {

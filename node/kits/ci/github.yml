@@ -42,7 +42,7 @@ jobs:
             exec whitewater soak --for 5m --system system.toml --base ../base/system.toml --known known.toml
           fi
           whitewater conform system.toml
-          whitewater run --system system.toml --mode lockstep --seed 1..101 --until violation
+          whitewater soak --for 5m --system system.toml --mode lockstep --known known.toml
       - name: Show the summary
         if: ${{ !cancelled() }}
         run: test ! -f results/soaks/latest/summary.md || cat results/soaks/latest/summary.md >> "$GITHUB_STEP_SUMMARY"

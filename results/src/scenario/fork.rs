@@ -1,10 +1,9 @@
 //! The scenario table `[[branch]]`.
 
-use std::collections::BTreeSet;
 use std::str::FromStr;
-use std::sync::{Mutex, PoisonError};
 
 use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Map, Value as Json};
 
 use super::{Mode, Settings};
 use crate::{Error, Span};
@@ -28,59 +27,24 @@ pub struct Fork {
     /// When the workload under faults ends, if that is before `time_limit`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub heal_at: Option<Span>,
-    /// The node, numbered from 1, on which a random fault is injected at the fork time.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub strike: Option<u32>,
-    /// Turns the `strike` fault into a kill after this many step effects (protocol lockstep) or
-    /// file operations (traced lockstep). The nodes and the network keep their previous seed, so
-    /// that the run still reaches that crash point.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub halt_after: Option<u32>,
-    /// Turns the `strike` fault into a stall at this site, with rivals (events that are injected
-    /// during the stall). As with `halt_after`, the nodes and the network keep their previous seed.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub site: Option<SiteName>,
-}
-
-/// The name of a site. It is interned, because a [`Fork`] is `Copy`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[cfg_attr(feature = "schema", schemars(inline))]
-pub struct SiteName(&'static str);
-
-impl SiteName {
-    /// Interns a name. Each distinct name stays allocated until the process exits.
-    pub fn new(name: &str) -> SiteName {
-        static NAMES: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
-        let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
-        let name = names.get(name).copied().unwrap_or_else(|| Box::leak(name.into()));
-        names.insert(name);
-        SiteName(name)
-    }
-
-    /// The name.
-    pub fn as_str(self) -> &'static str {
-        self.0
-    }
-}
-
-impl<'de> Deserialize<'de> for SiteName {
-    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<SiteName, D::Error> {
-        String::deserialize(from).map(|name| SiteName::new(&name))
-    }
 }
 
 impl Fork {
     /// A fork that reseeds all random choices, including the fault schedule.
     pub fn new(at: Span, seed: u64) -> Fork {
-        let (heal_at, strike, halt_after, site) = (None, None, None, None);
-        Fork { at, seed, keep_faults: false, heal_at, strike, halt_after, site }
+        Fork { at, seed, keep_faults: false, heal_at: None }
     }
 
-    /// Whether the fork injects its fault at a crash point or a site. The run must then still
-    /// reach that point after the fork time.
-    pub fn has_point(&self) -> bool {
-        self.halt_after.is_some() || self.site.is_some()
+    /// Reads the forks of a stored run or soak, without the keys that chose a fork's first fault.
+    ///
+    /// # Errors
+    /// The value is no list of forks.
+    pub fn read_stored<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Fork>, D::Error> {
+        let current = |mut keys: Map<String, Json>| {
+            keys.retain(|key, _| !["strike", "halt_after", "site"].contains(&key.as_str()));
+            serde_json::from_value(keys.into()).map_err(serde::de::Error::custom)
+        };
+        Vec::deserialize(from)?.into_iter().map(current).collect()
     }
 }
 
@@ -122,12 +86,6 @@ impl Settings {
             format!("a list of 1 to {FORKS_MAX} tables with `at` and `seed`")
         } else if branches.iter().any(|it| it.heal_at.is_some_and(|heal_at| heal_at < it.at)) {
             "possible with `heal_at` before `at`".to_owned()
-        } else if branches.iter().any(|it| it.strike.is_none() && it.has_point()) {
-            "possible with `halt_after` or `site`, and no `strike`".to_owned()
-        } else if branches.iter().any(|it| it.halt_after.is_some() && it.site.is_some()) {
-            "possible with both `halt_after` and `site`".to_owned()
-        } else if branches.iter().any(|it| it.strike == Some(0)) {
-            "possible with `strike = 0`: nodes count from 1".to_owned()
         } else {
             return Ok(());
         };
@@ -144,6 +102,16 @@ mod tests {
 
     fn read(text: &str) -> Result<Settings, Error> {
         parse_toml::<PartialSettings>(text, Path::new("s.toml"))?.resolve()
+    }
+
+    #[test]
+    fn a_stored_fork_loses_its_first_fault_and_a_scenario_file_is_refused() {
+        let stored = serde_json::json!({ "options": { "@branch": [{ "at": "1s", "seed": 5, "strike": 2 }] } });
+        let stored: Settings = serde_json::from_value(stored).unwrap();
+        assert_eq!(stored.branch, ["1s:5".parse().unwrap()]);
+
+        let error = read("mode = 'lockstep'\nbranch = [{ at = '1s', seed = 5, strike = 2 }]");
+        assert!(error.unwrap_err().to_string().contains("`strike`"));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Value as Json, json};
 
-use super::{Fields, Settings, is_set};
+use super::{Fields, Fork, Settings, is_set};
 use crate::script::Expectation;
 
 type Options = BTreeMap<String, Json>;
@@ -73,6 +73,10 @@ impl Serialize for Settings {
 impl<'de> Deserialize<'de> for Settings {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Settings, D::Error> {
         let mut settings = Fields::deserialize(from)?;
+        if let Some(forks) = settings.options.get_mut("@branch") {
+            // `move_out_of_options` names the key if its value is invalid.
+            *forks = Fork::read_stored(&*forks).map_or(forks.clone(), |it| json!(it));
+        }
         move_out_of_options(&mut settings)?;
 
         let variables = settings.options.extract_if(.., |name, _| name.starts_with(ENV));

@@ -91,8 +91,6 @@ pub(crate) struct Table {
     holds: Vec<Hold>,
     /// The first hits of the census, with their hosts.
     counted: Vec<(usize, SiteId)>,
-    /// The length of the prefix of `counted` that the caller has taken.
-    taken: usize,
     pub(crate) hit: Option<SiteHit>,
     /// The visit and the host of the most recently reported hit.
     reported: Option<(Visit, usize)>,
@@ -211,7 +209,6 @@ impl Table {
             let marks = &mut self.images[image].marks[site];
             (marks.is_uncounted, marks.is_startup) = (true, true);
         }
-        self.taken = 0;
     }
 
     /// Makes the census wait for every site again, in running processes and in later ones.
@@ -221,13 +218,7 @@ impl Table {
                 (marks.is_uncounted, marks.is_startup) = (is_counted(site), false);
             }
         }
-        (self.counted, self.taken, self.survey) = (Vec::new(), 0, Some(BTreeSet::new()));
-    }
-
-    /// The first hits since the previous call, with their hosts.
-    pub(crate) fn take_counted(&mut self) -> impl Iterator<Item = (usize, &Site)> {
-        let from = std::mem::replace(&mut self.taken, self.counted.len());
-        self.counted[from..].iter().map(|(host, site)| (*host, self.site(*site)))
+        (self.counted, self.survey) = (Vec::new(), Some(BTreeSet::new()));
     }
 
     /// Replaces the watches. An unchanged watch keeps its resolved sites. Returns whether a site

@@ -23,8 +23,6 @@ pub(crate) struct Flush {
     pub(crate) barrier: Option<Barrier>,
     /// The file event of its completion.
     pub(crate) event: Option<(PathBuf, FileOp)>,
-    /// The file, for the crash point before its completion.
-    pub(crate) path: Option<PathBuf>,
 }
 
 /// A submitted AIO request.

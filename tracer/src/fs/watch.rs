@@ -32,17 +32,6 @@ pub enum FileOp {
     Unlink,
 }
 
-/// A file operation before which [`crate::Machine::kill_after`] could have killed its program.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CrashPoint {
-    /// The host of the calling thread.
-    pub host: usize,
-    /// `write`, `resize`, `sync`, `create`, `rename`, `unlink` or `change`.
-    pub op: &'static str,
-    /// As the program sees it; empty if the operation has no single file.
-    pub path: PathBuf,
-}
-
 /// Selects files by their path relative to the watched directory.
 pub type FileFilter = Box<dyn FnMut(&Path) -> bool + Send + Sync>;
 

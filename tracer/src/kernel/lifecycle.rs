@@ -2,8 +2,6 @@
 
 use std::fs::File;
 use std::ops::Range;
-use std::os::fd::OwnedFd;
-use std::path::PathBuf;
 
 use nix::libc;
 use nix::sys::signal::{Signal, kill};
@@ -15,7 +13,6 @@ use crate::clock::timers::TimerId;
 use crate::error::TraceError;
 use crate::fs::file::link_of;
 use crate::fs::mappings::Mapping;
-use crate::fs::watch::CrashPoint;
 use crate::kernel::digest::hash;
 use crate::kernel::state::Kernel;
 use crate::origin;
@@ -236,22 +233,9 @@ impl Kernel {
         lost.map_err(|error| TraceError::own("roll back unsynced writes", &error))
     }
 
-    /// The path of a file for a [`CrashPoint`], if those are recorded.
-    pub(crate) fn crash_path(&self, file: &OwnedFd) -> Option<PathBuf> {
-        self.crash_points.as_ref().and_then(|_| link_of(file).ok())
-    }
-
     /// The crash point before a file operation. Returns whether the program was killed.
-    pub(crate) fn crash_if_due(
-        &mut self,
-        at: usize,
-        op: &'static str,
-        path: Option<PathBuf>,
-    ) -> Result<bool, TraceError> {
-        let Process { host, program, .. } = *self.process(at);
-        if let Some(points) = &mut self.crash_points {
-            points.push(CrashPoint { host, op, path: path.unwrap_or_default() });
-        }
+    pub(crate) fn crash_if_due(&mut self, at: usize) -> Result<bool, TraceError> {
+        let program = self.process(at).program;
         let crashes = self.programs[program].reaches_crash_point();
         if crashes {
             self.kill_program(program)?;
@@ -282,7 +266,7 @@ impl Kernel {
             self.end_vfork(process)?;
             self.scheduler.wake_after_exit(process, host);
             self.scheduler.wake_parents(host);
-            self.notice_signals(program)?;
+            self.notice_signals_around(process)?;
         }
 
         if !awaits_others

@@ -31,6 +31,28 @@ impl Kernel {
         self.processes.live(program).into_iter().try_for_each(|it| self.notice_signals_of(it))
     }
 
+    /// Acts on the signals that an event of this process can raise. Each process that is examined
+    /// costs a read of /proc for each thread, so unrelated ones are not.
+    ///
+    /// Its ancestors may get SIGCHLD. After an exit, its descendants may get their parent-death signal
+    /// or SIGHUP, and so may a process group that is orphaned with a stopped member (exit(3)).
+    pub(crate) fn notice_signals_around(
+        &mut self,
+        process: ProcessIndex,
+    ) -> Result<(), TraceError> {
+        let (table, program) = (&self.processes, self.processes[process].program);
+        if table.has_exited(process) && self.scheduler.has_stopped_thread() {
+            return self.notice_signals(program);
+        }
+
+        let is_related = |other: &ProcessIndex| {
+            table.descends_from(process, *other)
+                || table.has_exited(process) && table.descends_from(*other, process)
+        };
+        let related = Vec::from_iter(table.live(program).into_iter().filter(is_related));
+        related.into_iter().try_for_each(|it| self.notice_signals_of(it))
+    }
+
     pub(crate) fn notice_signals_of(&mut self, process: ProcessIndex) -> Result<(), TraceError> {
         let mut threads = Vec::new();
         for at in self.scheduler.indices_of(process) {

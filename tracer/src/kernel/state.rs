@@ -23,7 +23,7 @@ use crate::fs::faults::DiskFaults;
 use crate::fs::in_flight::InFlight;
 use crate::fs::inodes::{Inodes, Timestamp, timestamp};
 use crate::fs::outside::{Actor, Outside};
-use crate::fs::watch::{CrashPoint, FileEvent, FileOp, Watch};
+use crate::fs::watch::{FileEvent, FileOp, Watch};
 use crate::gdb::Stub;
 use crate::kernel::caveat::Caveat;
 use crate::kernel::digest::{Digest, hash};
@@ -69,8 +69,6 @@ pub(crate) struct Kernel {
     pub(crate) outputs: Vec<Output>,
     pub(crate) pipes: Pipes,
     pub(crate) watch: Option<Watch>,
-    /// The crash points that programs have passed; `None` unless the caller asked to record them.
-    pub(crate) crash_points: Option<Vec<CrashPoint>>,
     pub(crate) in_flight: InFlight,
     /// The timers, in creation order.
     pub(crate) timers: Vec<Timer>,
@@ -134,7 +132,6 @@ impl Kernel {
             outputs: Vec::new(),
             pipes: Pipes::default(),
             watch: None,
-            crash_points: None,
             in_flight: InFlight::default(),
             timers: Vec::new(),
             inodes: Inodes::new()?,

@@ -1,5 +1,6 @@
 //! The public interface and the main loop.
 
+use std::collections::BTreeSet;
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 
@@ -17,7 +18,7 @@ use crate::fs::faults::DiskFaultHit;
 use crate::fs::loss::PowerLoss;
 use crate::fs::outside::{Layout, OutsideAccess};
 use crate::fs::procfs::mounted_devices;
-use crate::fs::watch::{CrashPoint, FileEvent, FileFilter, Watch};
+use crate::fs::watch::{FileEvent, FileFilter, Watch};
 use crate::kernel::caveat::Caveat;
 use crate::kernel::digest::hash;
 use crate::kernel::journal::Journal;
@@ -362,11 +363,6 @@ impl Machine {
         self.kernel.programs[program].crash_after(changes);
     }
 
-    /// The crash points passed since the previous call. The first call starts to record them.
-    pub fn take_crash_points(&mut self) -> Vec<CrashPoint> {
-        self.kernel.crash_points.replace(Vec::new()).unwrap_or_default()
-    }
-
     /// Sends SIGTERM to all processes of a program. Its exit loses no unsynced writes.
     pub fn terminate(&mut self, program: ProcessId) {
         self.signal(program, Signal::SIGTERM as i32);
@@ -626,8 +622,9 @@ impl Machine {
         let Kernel { processes, scheduler, patcher, .. } = &mut self.kernel;
         // A patched read or write would miss the pending error.
         for host in hosts {
-            let live = processes.on_host(host).flat_map(|it| processes.live(it.program));
-            for process in live {
+            let programs = BTreeSet::from_iter(processes.on_host(host).map(|it| it.program));
+            let live = programs.into_iter().flat_map(|it| processes.live(it));
+            for process in live.filter(|it| patcher.has_trampolines(*it)) {
                 if let Some(thread) = scheduler.threads_of(process).next() {
                     patcher.forget(thread, None);
                 }

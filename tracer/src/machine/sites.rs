@@ -40,11 +40,6 @@ impl Machine {
         self.kernel.breakpoints.table.survey.take().unwrap_or_default()
     }
 
-    /// The first hits of the census since the previous call, with their hosts.
-    pub fn take_first_hits(&mut self) -> impl Iterator<Item = (usize, &Site)> {
-        self.kernel.breakpoints.table.take_counted()
-    }
-
     /// The files with sites that programs have mapped, and whether a thread has reached each site.
     pub fn coverage(&self) -> impl Iterator<Item = (&Image, impl Iterator<Item = (&Site, bool)>)> {
         let all = self.first_hits();

@@ -19,6 +19,8 @@ pub(crate) type ProcessIndex = usize;
 pub(crate) struct Process {
     /// The thread group leader.
     pub(crate) id: Pid,
+    /// Its id in each PID namespace, once that was needed.
+    ids: Option<Vec<i32>>,
     /// The name of its executable.
     pub(crate) name: String,
     pub(crate) runtime: Runtime,
@@ -58,6 +60,7 @@ impl Process {
         let pidfd = pidfd_of(id);
         Process {
             id,
+            ids: None,
             name: executable_name(id),
             runtime: runtime_of(id),
             command: 0,
@@ -165,6 +168,26 @@ impl ProcessTable {
     /// The CPU time of a host, as last measured.
     pub(crate) fn cpu_time_on(&self, host: usize) -> Duration {
         self.on_host(host).map(|it| it.cpu_time).sum()
+    }
+
+    pub(crate) fn has_exited(&self, process: ProcessIndex) -> bool {
+        self[process].has_exited
+    }
+
+    /// Whether a process is this one, or was started below it, whoever has adopted it since.
+    pub(crate) fn descends_from(&self, process: ProcessIndex, ancestor: ProcessIndex) -> bool {
+        std::iter::successors(Some(process), |it| self[*it].parent).any(|it| it == ancestor)
+    }
+
+    /// The live processes of a program that have this id in a PID namespace below the tracer's.
+    pub(crate) fn named(&mut self, program: ProcessId, id: i32) -> Vec<ProcessIndex> {
+        let mut live = self.live(program);
+        live.retain(|at| {
+            let Process { id: own, ids, .. } = &mut self[*at];
+            let ids = ids.get_or_insert_with(|| crate::tracee::namespace_ids(*own));
+            ids.iter().skip(1).any(|it| *it == id)
+        });
+        live
     }
 
     pub(crate) fn live(&self, program: ProcessId) -> Vec<ProcessIndex> {

@@ -117,6 +117,11 @@ impl Scheduler {
         (0..self.threads.len()).filter(is_its).collect()
     }
 
+    /// Whether SIGSTOP holds any thread.
+    pub(crate) fn has_stopped_thread(&self) -> bool {
+        self.threads.iter().any(|it| it.is_stopped && !it.has_exited())
+    }
+
     /// The thread that is suspended in the `vfork` of this child.
     pub(crate) fn in_vfork(&self, child: Pid) -> Option<usize> {
         self.threads.iter().position(|it| matches!(it.state, State::InVfork(of) if of == child))

@@ -199,7 +199,7 @@ pub(super) fn sys_submit(
         {
             return Ok(wait);
         }
-        if !iocb.is_read() && kernel.crash_if_due(at, "write", kernel.crash_path(&iocb.file.fd))? {
+        if !iocb.is_read() && kernel.crash_if_due(at)? {
             return Ok(Action::Exited);
         }
 

@@ -80,9 +80,7 @@ fn apply(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<Action, TraceE
         let flush = sync::begin(kernel, at, &file.fd, WHOLE, r.number() == libc::SYS_fdatasync)?;
         return sync::wait(kernel, at, flush);
     }
-    let is_resize = matches!(r.number(), libc::SYS_ftruncate | libc::SYS_fallocate);
-    let op = if is_resize { "resize" } else { "write" };
-    if kernel.crash_if_due(at, op, kernel.crash_path(&file.fd))? {
+    if kernel.crash_if_due(at)? {
         return Ok(Action::Exited);
     }
     let (offset, flags) = match r.number() {

@@ -131,9 +131,7 @@ pub(super) fn sys_truncate(
 ) -> Result<Action, TraceError> {
     match open_at(kernel, at, AT_FDCWD, r.arg(0), true).ok().filter(is_file) {
         None => Ok(Action::Passthrough),
-        Some(file) if kernel.crash_if_due(at, "resize", kernel.crash_path(&file))? => {
-            Ok(Action::Exited)
-        }
+        Some(_) if kernel.crash_if_due(at)? => Ok(Action::Exited),
         Some(file) => files::truncate(kernel, at, r, file),
     }
 }
@@ -177,16 +175,8 @@ fn change_entry(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, 
     });
 
     let is_removal = REMOVALS.contains(&r.number());
-    if is_undoable.unwrap_or(is_removal || kernel.watch.is_some()) {
-        let (op, change) = match &planned {
-            Some(Planned::Entry(change)) => (operation_of(change), Some(change)),
-            Some(Planned::Truncation) => ("resize", None),
-            None => ("change", None),
-        };
-        let path = kernel.crash_points.as_ref().and(change).and_then(|it| it.paths().last());
-        if kernel.crash_if_due(at, op, path)? {
-            return Ok(Action::Exited);
-        }
+    if is_undoable.unwrap_or(is_removal || kernel.watch.is_some()) && kernel.crash_if_due(at)? {
+        return Ok(Action::Exited);
     }
 
     let change = match planned {

@@ -55,7 +55,15 @@ pub(super) fn sys_kill(kernel: &mut Kernel, at: usize, r: Registers) -> Result<A
     if kernel.execute(at, &r, r)?.is_none() {
         return Ok(Action::Exited);
     }
-    kernel.notice_signals(kernel.process(at).program)?;
+
+    // A group, a thread or a pidfd may stand for any process.
+    let (program, id) = (kernel.process(at).program, r.arg(0) as i32);
+    let names_process =
+        id > 0 && ![libc::SYS_tkill, libc::SYS_pidfd_send_signal].contains(&r.number());
+    match names_process.then(|| kernel.processes.named(program, id)).as_deref() {
+        Some(&[recipient]) => kernel.notice_signals_around(recipient)?,
+        _ => kernel.notice_signals(program)?,
+    }
     Ok(Action::Done)
 }
 

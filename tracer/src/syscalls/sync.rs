@@ -34,8 +34,7 @@ pub(super) fn begin(
     let ranges = Some(vec![(inode_of(file).map_err(untrackable)?, bytes)]);
     let barrier = kernel.disk_of(at).map(|disk| disk.begin_sync(ranges, is_data_only));
     let event = watched_path(kernel, file).map(|path| (path, FileOp::Sync));
-    let path = kernel.crash_path(file);
-    Ok(Flush { barrier: barrier.transpose().map_err(untrackable)?, event, path })
+    Ok(Flush { barrier: barrier.transpose().map_err(untrackable)?, event })
 }
 
 /// Handles `sync` and `syncfs`.
@@ -51,7 +50,7 @@ pub(super) fn sys_sync(
     let barrier = kernel.disk_of(at).map(|disk| disk.begin_sync(None, false));
     let event = kernel.watch.is_some().then(|| (PathBuf::new(), FileOp::SyncAll));
     let barrier = barrier.transpose().map_err(untrackable)?;
-    wait(kernel, at, Flush { barrier, event, path: None })
+    wait(kernel, at, Flush { barrier, event })
 }
 
 pub(super) fn sys_msync(
@@ -62,7 +61,7 @@ pub(super) fn sys_msync(
     let Some(result) = kernel.execute(at, r, *r)? else { return Ok(Action::Exited) };
     // MS_ASYNC is a no-op on Linux. ENOMEM is reported after syncing the mapped parts.
     if r.arg(2) as i32 & libc::MS_SYNC == 0 || ![0, -i64::from(libc::ENOMEM)].contains(&result) {
-        let has_crashed = kernel.crash_if_due(at, "sync", None)?;
+        let has_crashed = kernel.crash_if_due(at)?;
         return Ok(if has_crashed { Action::Exited } else { Action::Done });
     }
     let id = kernel.scheduler[at].id;
@@ -116,8 +115,8 @@ pub(super) fn wait(kernel: &mut Kernel, at: usize, flush: Flush) -> Result<Actio
 /// false if the program was killed there.
 pub(crate) fn resume(kernel: &mut Kernel, at: usize) -> Result<bool, TraceError> {
     let thread = &kernel.scheduler[at];
-    let Some(mut flush) = kernel.in_flight.syncs.remove(&thread.number) else { return Ok(true) };
-    if kernel.crash_if_due(at, "sync", flush.path.take())? {
+    let Some(flush) = kernel.in_flight.syncs.remove(&thread.number) else { return Ok(true) };
+    if kernel.crash_if_due(at)? {
         return Ok(false);
     }
     finish(kernel, kernel.scheduler[at].process, flush)?;

@@ -241,7 +241,7 @@ pub(super) fn sys_copy(
         None if r.number() == libc::SYS_sendfile => return sys_write(kernel, at, r),
         _ => return Ok(Action::Passthrough),
     };
-    if kernel.crash_if_due(at, "write", kernel.crash_path(&file.fd))? {
+    if kernel.crash_if_due(at)? {
         return Ok(Action::Exited);
     }
     let id = kernel.scheduler[at].id;

@@ -13,6 +13,7 @@ pub mod final_faults;
 pub mod follow_up;
 pub mod heuristics;
 pub mod moments;
+pub mod open;
 pub mod rolling_crashes;
 pub mod stage;
 pub mod swarm;

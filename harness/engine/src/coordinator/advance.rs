@@ -201,6 +201,9 @@ impl Coordinator {
         }
 
         self.clients.need_load(self.faults.awaits_effect());
+        if self.faults.take_heal() {
+            self.clients.retry_promptly(now);
+        }
         if self.faults.take_rush() {
             self.clients.rush();
         }

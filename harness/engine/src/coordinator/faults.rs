@@ -40,7 +40,6 @@ use protocol::NodeId;
 use protocol::launch::Timing;
 use results::fault_group::Group;
 use results::fault_log::{FaultEvent, FaultOp, Healing, SkipReason};
-use results::scenario::Fork;
 use workloads::random::Stream;
 
 use super::event::{Action, Armed, ClockSetting, Nanos, client_name, nanos};
@@ -75,6 +74,8 @@ pub struct Faults {
     rushes: Stream,
     /// Set when an injected fault triggers a rush, and cleared by [`Faults::take_rush`].
     triggers_rush: bool,
+    /// Set by a heal, and cleared by [`Faults::take_heal`].
+    has_healed: bool,
     queue: FaultQueue,
     traps: Traps,
     source: Source,
@@ -177,6 +178,7 @@ impl Faults {
             choices: Stream::new(seed, CHOICES),
             rushes: Stream::new(seed, RUSHES),
             triggers_rush: false,
+            has_healed: false,
             silent: None,
             has_unheard_node: false,
             restart_due_at: None,
@@ -207,17 +209,6 @@ impl Faults {
         self.queue.redraw(now, self.source.draw(&self.plan, seed));
         self.queue.follow_up(now, self.source.follow_ups(&self.plan, seed));
         self.traps.reseed(now, seed);
-    }
-
-    /// Schedules random faults on the node that a fork's `strike` selects.
-    pub fn strike(&mut self, now: Nanos, fork: Fork, host: usize, node: &NodeId) {
-        if let Some(site) = fork.site {
-            let watch = tracer::SiteWatch::Named(site.as_str().to_owned(), Some(host));
-            return self.traps.strike(now, fork.seed, watch);
-        }
-        for (after, fault) in self.source.strikes(fork, node) {
-            self.queue.add(now.saturating_add(after), fault);
-        }
     }
 
     /// Marks the start of the workload.
@@ -400,6 +391,11 @@ impl Faults {
         }
     }
 
+    /// Whether a fault has been healed since the last call.
+    pub fn take_heal(&mut self) -> bool {
+        std::mem::take(&mut self.has_healed)
+    }
+
     /// Whether a fault injected since the last call triggers a rush of the clients.
     pub fn take_rush(&mut self) -> bool {
         std::mem::take(&mut self.triggers_rush)
@@ -451,6 +447,7 @@ impl Faults {
 
     fn heal(&mut self, id: FaultId, now: Nanos, nodes: &mut Nodes, out: &mut Vec<Action>) {
         let Some(fault) = self.active.remove(&id) else { return };
+        self.has_healed = true;
         self.recovery_wait.healed(now);
         let kept = fault.on_members.majority();
         self.rejoining.healed(

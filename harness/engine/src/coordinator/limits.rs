@@ -4,6 +4,10 @@ use std::time::Duration;
 
 /// The range of a client's back-off after a refusal.
 pub const RETRY_PAUSE_MS: std::ops::Range<u64> = 5..25;
+/// After this many back-offs, which suffice to find a leader, each further one is twice as long. It
+/// stays within this fraction of the request timeout.
+pub const PROMPT_BACK_OFFS: u32 = 4;
+pub const BACK_OFF_DIVISOR: u64 = 4;
 
 /// The number of leader hints that one operation follows without a back-off. It is bounded because
 /// hints may form a cycle.

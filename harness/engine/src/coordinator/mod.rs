@@ -204,10 +204,6 @@ impl Coordinator {
             self.faults.reseed(now, fork.seed);
             self.episode_runner.iter_mut().for_each(|it| it.reseed(fork.seed));
         }
-        let host = fork.strike.and_then(|it| (it as usize).checked_sub(1));
-        if let Some((host, node)) = host.and_then(|it| Some((it, self.nodes.ids.get(it)?))) {
-            self.faults.strike(now, fork, host, node);
-        }
     }
 
     /// Whether [`Action::Finish`] has been emitted.
@@ -484,12 +480,16 @@ impl Coordinator {
             }
 
             Event::Polled { node, incarnation, report, .. } => {
+                let former_leader = self.nodes.leader();
                 if self.nodes.polled(&node, incarnation, &report)
                     && let Phase::Recovering(wait) = &mut self.phase
                 {
                     wait.polled(now, &node, &report);
                 }
                 self.nodes.note_survival(&node, now);
+                if self.nodes.leader().is_some_and(|it| Some(it) != former_leader) {
+                    self.clients.retry_promptly(now);
+                }
                 self.faults.restarts.lost_data.polled(now, &self.nodes, out);
                 if let Some(aim) = &mut self.aim
                     && let Some(leader) =
@@ -592,7 +592,7 @@ impl Coordinator {
             self.faults.seen(now, seen, late);
             self.clients.seen(now, seen, late);
             self.episode_runner.iter_mut().for_each(|it| it.seen(seen));
-            self.aim.iter_mut().for_each(|aim| aim.seen(seen, &mut self.clients));
+            self.aim.iter_mut().for_each(|aim| aim.seen(now, seen, &mut self.clients));
         }
     }
 

@@ -25,6 +25,7 @@ pub(super) mod outside_files;
 pub(super) mod parts;
 mod power_loss;
 pub(super) mod progress;
+mod raft_suite;
 pub(super) mod regression;
 pub(super) mod replicas;
 pub(super) mod run_checks;
@@ -297,6 +298,7 @@ impl RunJudge<'_> {
         checks.extend(replicas);
         checks.extend(upgrade::check(manifest, faults).map(Checked::from));
         checks.extend(alarms::check(run, manifest, damage));
+        raft_suite::add(manifest, checks);
         checks.extend(
             regression::check(&manifest.scenario, faults, found.idle.take()).map(Checked::from),
         );

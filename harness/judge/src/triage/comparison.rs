@@ -400,7 +400,7 @@ impl Night {
             soaks: soaks.copied().chain([self.soak()]).collect(),
             first_seen: first_seen.collect(),
             baselines: self.baselines(&signatures),
-            failures: Vec::new(),
+            ..Memory::default()
         };
         drop(formerly);
         Memory { failures, ..memory }

@@ -23,6 +23,9 @@ pub struct Memory {
     pub first_seen: BTreeMap<Signature, u64>,
     /// The latest first.
     pub baselines: Vec<Baseline>,
+    /// How often each case of the Raft suite has run, so that the next soak begins with the others.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub case_runs: BTreeMap<String, u64>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -172,6 +175,9 @@ impl Memory {
 
         for (signature, time) in other.first_seen {
             self.first_seen.entry(signature).and_modify(|it| *it = time.min(*it)).or_insert(time);
+        }
+        for (id, runs) in other.case_runs {
+            self.case_runs.entry(id).and_modify(|it| *it = runs.max(*it)).or_insert(runs);
         }
         for baseline in other.baselines {
             if !self

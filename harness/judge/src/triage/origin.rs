@@ -1,20 +1,26 @@
 //! The inputs that, together with its scenario, repeat a run of a soak.
 //!
-//! The seed suffices only for a plain random run. A search may also reseed a run midway (forks),
-//! add short experiments (episodes), script a situation, or omit faults and commands. Triage keeps
+//! The seed suffices only for a plain random run. A search may also add short experiments
+//! (episodes), script a case of the Raft suite, or omit faults and commands. Triage keeps
 //! these with a failure, so that its run can be repeated on another build.
 
-use cluster::nemesis::schedule::heuristics::{Heuristic, OFF, is_marker};
+use cluster::nemesis::schedule::heuristics::{Heuristic, OFF};
+use cluster::nemesis::schedule::open::Open;
 use cluster::system::api::{DENSE_LENGTH, DENSE_RATE};
 use results::Settings;
-use results::scenario::{Episode, Fork};
+use results::scenario::{CaseRun, Episode, Fork};
 use serde::{Deserialize, Serialize};
 
-/// The seed, and the forks or episodes, that determine a run of a scenario.
+/// The seed of a run, and what a search has changed in its scenario.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Origin {
     pub seed: u64,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    /// Only stored soaks have these.
+    #[serde(
+        default,
+        deserialize_with = "Fork::read_stored",
+        skip_serializing_if = "Vec::is_empty"
+    )]
     pub branches: Vec<Fork>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub episodes: Vec<Episode>,
@@ -29,6 +35,9 @@ pub struct Origin {
     /// The case of the Raft suite that replaces its random faults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub situation: Option<String>,
+    /// If that case runs as in the suite, and is not varied: see [`CaseRun::attempt`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub attempt: Option<u64>,
 }
 
 /// A run of the workload `api`, or of the SQL client, that does not have all faults.
@@ -43,8 +52,8 @@ pub enum RunKind {
 impl RunKind {
     fn apply(self, run: &mut Settings) {
         // A stage is the run's profile, so the seed draws no other.
+        Open::take(&mut run.heuristics);
         let names = run.heuristics.get_or_insert_default();
-        names.retain(|it| !is_marker(it));
 
         match self {
             RunKind::Recoveries => names.push(Heuristic::Recoveries.name().to_owned()),
@@ -70,6 +79,7 @@ impl Origin {
             stage: None,
             damped: Vec::new(),
             situation: None,
+            attempt: None,
         }
     }
 
@@ -90,10 +100,14 @@ impl Origin {
             episode: Some(self.episodes.clone())
                 .filter(|it| !it.is_empty())
                 .or(scenario.episode.clone()),
-            situation: self.situation.clone().or(scenario.situation.clone()),
             ..scenario.clone()
         };
 
+        match (self.situation.clone(), self.attempt) {
+            (None, _) => {}
+            (situation, None) => run.situation = situation,
+            (Some(id), attempt) => run.case = Some(CaseRun { id, attempt, group: None }),
+        }
         self.stage.iter().for_each(|it| it.apply(&mut run));
         run
     }

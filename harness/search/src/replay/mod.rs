@@ -53,10 +53,11 @@ impl Replay {
         let mut manifest = Manifest::read(&recorded.manifest()).map_err(usage)?;
         manifest.scenario = locate(&recorded, &manifest, system, overrides, frontend)?;
         let scenario = match manifest.scenario.mode {
-            Mode::Lockstep => Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() },
-            Mode::Tcp | Mode::Stdio => {
+            // The script of a case is explicit already, and its expectation needs all of it.
+            Mode::Tcp | Mode::Stdio if manifest.scenario.case.is_none() => {
                 explicit::with_faults(&recorded, &manifest).map_err(usage)?
             }
+            _ => Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() },
         };
         let prepared = frontend.prepare(scenario.clone())?;
         let mut prepared = prepared.repeating(&manifest);

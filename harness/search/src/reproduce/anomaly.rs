@@ -1,12 +1,13 @@
 //! The anomalies of a history or run, by violated check.
 //!
 //! `reproduce` compares those of each run with those of the given history, to decide whether the
-//! run shows the same kind of failure.
+//! run shows the same kind of failure, or one that explains it.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use judge::causes::findings;
+use judge::finding::Finding;
 use judge::signature::Signature;
 use results::RunVerdict;
 use serde::Serialize;
@@ -16,6 +17,16 @@ pub const STALE_READ: &str = "stale-read";
 pub const LOST_WRITE: &str = "lost-write";
 pub const DIRTY_READ: &str = "dirty-read";
 pub const DUPLICATE: &str = "duplicate";
+
+/// The violations that show a committed entry to be gone. A wrong step that may lead there, such as
+/// a second leader, does not.
+const LOST_ENTRIES: [&str; 3] =
+    ["leader-completeness", "state-machine-safety", "monotonicity: truncated-commit"];
+/// Those that show a node to apply an entry that is later replaced, to serve a read from an old
+/// state, and to apply a request twice.
+const REPLACED_ENTRIES: [&str; 1] = ["state-machine-safety"];
+const OLD_READS: [&str; 1] = ["read-safety"];
+const REPEATED_REQUESTS: [&str; 1] = ["exactly-once"];
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Anomaly {
@@ -27,6 +38,9 @@ pub struct Anomaly {
     /// Whether it is known to be none of the anomalies that its check names.
     #[serde(skip)]
     pub excludes_named: bool,
+    /// For a stale read: whether a write is still missing at the end, and so may be lost.
+    #[serde(skip)]
+    pub may_be_loss: bool,
 }
 
 impl Anomaly {
@@ -39,7 +53,7 @@ impl Anomaly {
                 let names = signatures.iter().map(|it| it.cause().to_owned());
                 let names = names.filter(|name| !name.is_empty()).collect();
                 let check = found[0].check.name.clone();
-                Anomaly { check, names, signatures, excludes_named: false }
+                Anomaly { check, names, signatures, excludes_named: false, may_be_loss: false }
             })
             .collect()
     }
@@ -59,6 +73,18 @@ impl Anomaly {
         [LOST_WRITE, "lost-element", "lost-append", "lost-message (no copy)"]
             .iter()
             .any(|it| self.names.contains(*it))
+    }
+
+    /// Whether a violation of an invariant is, seen from inside, what the clients saw.
+    pub fn is_explained_by(&self, finding: &Finding) -> bool {
+        let is_among = |all: &[&str]| all.iter().any(|it| finding.matches(&Signature::from(*it)));
+        let has = |name: &str| self.names.contains(name);
+
+        (self.is_loss() || self.may_be_loss) && is_among(&LOST_ENTRIES)
+            || self.may_be_loss && is_among(&["durability: lost-write"])
+            || has(STALE_READ) && is_among(&OLD_READS)
+            || has(DIRTY_READ) && is_among(&REPLACED_ENTRIES)
+            || has(DUPLICATE) && is_among(&REPEATED_REQUESTS)
     }
 
     pub fn is_same_kind(&self, other: &Anomaly) -> bool {

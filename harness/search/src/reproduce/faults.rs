@@ -154,6 +154,10 @@ impl Translation {
     fn own(&mut self, event: &NemesisEvent, id: u64, op: &str) {
         let (value, trigger) = (&event.value, &event.value["trigger"]);
         if op == "inject" {
+            if event.f.starts_with("partition-") && value["params"].is_null() {
+                let what = format!("fault {:?}: its links are chosen at random", event.f);
+                *self.untranslated.entry(what).or_default() += 1;
+            }
             self.by_id.insert(id, self.faults.len());
             self.faults.push(Fault {
                 kind: event.f.clone(),

@@ -86,6 +86,15 @@ pub fn has_stale_read(recording: &Recording) -> bool {
     objects(recording).any(|it| examined(&it.reads).any(|read| it.missed(read).is_some()))
 }
 
+/// Whether the last read of a key lacks an acknowledged write, although every fault had ended by then.
+/// A node that is merely cut off or deposed cannot explain that.
+pub fn lacks_write_at_end(recording: &Recording, healed: Option<Seconds>) -> bool {
+    objects(recording).any(|object| {
+        let last = object.reads.last().filter(|it| healed.is_some_and(|at| it.op.start > at));
+        last.is_some_and(|read| object.missed(*read).is_some())
+    })
+}
+
 /// The anomalies of reads of a set or log that have an element more often than it was added.
 pub fn surplus(recording: &Recording) -> BTreeSet<&'static str> {
     // How often each element may have been added. It is zero if all attempts failed.

@@ -7,7 +7,7 @@
 //! the values of its nemesis events. `faults`, `operations` and `requests` translate it, and
 //! `leaders` infers its roles, in part from `node_logs`. `workload` and this module fit the result to
 //! a system. `candidates` draws scenarios, from a `window` of the history with its `schedule` and
-//! `clock`, or from the `suspects` of the anomaly. `strategy` runs them.
+//! `clock`. `strategy` runs them, in `turns` with the runs of a soak.
 
 mod anomaly;
 mod candidates;
@@ -23,9 +23,9 @@ mod reports;
 mod requests;
 mod strategy;
 mod subject;
-mod suspects;
 #[cfg(test)]
 mod tests;
+mod turns;
 mod workload;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -47,15 +47,14 @@ use self::candidates::{Candidates, DELAY, GUESSES};
 use self::faults::{Fault, Translation, Untranslated};
 use self::leaders::{Leaders, Reply, Term};
 use self::node_logs::Win;
-use self::operations::{Translator, keys};
+use self::operations::Translator;
 use self::recording::{Recording, Seconds};
-pub use self::strategy::{Limits, Outcome};
+pub use self::strategy::{Limits, Outcome, Relation};
 use self::subject::Subject;
 use super::executor::frontend::{Frontend, usage};
 use super::executor::interrupts::Interrupts;
 use super::executor::launcher::require_privileges;
 use crate::run::{self, Prepared, UsageError};
-use crate::situations::cases;
 
 /// The default time limit of a scenario is at most this.
 const TIME_LIMIT_MAX: Duration = Duration::from_secs(20);
@@ -73,6 +72,9 @@ pub struct Reproduction {
     pub prepared: Prepared,
     /// How the history was checked.
     rules: HistoryRules,
+    /// The flags with what was inferred, and the keys that the user set.
+    flags: PartialSettings,
+    given: Vec<&'static str>,
     interrupts: Interrupts,
 }
 
@@ -155,48 +157,27 @@ impl Reproduction {
             may_await_elections: false,
             election_timeout: prepared.election_timeout().as_secs_f64(),
             is_loss: wanted.iter().any(Anomaly::is_loss),
-            situations: Vec::new(),
-            suspected_groups: Vec::new(),
             guesses: Vec::new(),
-            groups: Vec::new(),
             base,
             recording,
             nodes,
         };
 
-        let mut this =
-            Reproduction { wanted, untranslated, candidates, prepared, rules, interrupts };
+        let mut this = Reproduction {
+            wanted,
+            untranslated,
+            candidates,
+            prepared,
+            rules,
+            flags,
+            given,
+            interrupts,
+        };
         this.fit_operations();
         this.fit_faults(faults, size, requested.as_deref());
-        this.fit_suspects(&given);
         this.candidates.infer_leaders(wins);
         this.candidates.find_outages(unknown);
         Ok(this)
-    }
-
-    /// Selects the situations and faults that can cause the anomaly. `given` has the user's keys.
-    fn fit_suspects(&mut self, given: &[&str]) {
-        let (suspects, prepared) = (suspects::of(&self.wanted), &self.prepared);
-        let open = prepared.open_situations(given);
-        let situations = suspects.situations.iter().filter(|id| open.iter().any(|it| it == *id));
-        self.candidates.situations = situations.filter_map(|id| cases::named(id).ok()).collect();
-
-        let is_drawn = |group: &&str| {
-            prepared
-                .draws(|name| nemesis::by_name(name).is_some_and(|it| it.group_name() == *group))
-        };
-        if !given.contains(&"faults") {
-            let groups = suspects.fault_groups.iter().copied();
-            self.candidates.suspected_groups = groups.filter(is_drawn).collect();
-        }
-
-        // Generated operations meet more often on as few keys as the counterexample has.
-        let Candidates { base, recording, scriptable, .. } = &mut self.candidates;
-        let cited = recording.operations.iter().filter(|it| it.is_cited);
-        let count = BTreeSet::from_iter(cited.flat_map(keys)).len() as u32;
-        if *scriptable > 0 && count > 0 && !given.contains(&"keys") {
-            base.keys = base.keys.min(count);
-        }
     }
 
     fn fit_operations(&mut self) {
@@ -226,7 +207,6 @@ impl Reproduction {
 
     fn fit_faults(&mut self, faults: Vec<Fault>, size: Option<u32>, requested: Option<&[String]>) {
         let lacks_nodes = size > Some(self.candidates.base.nodes);
-        let mut groups = BTreeSet::new();
         for mut fault in faults {
             let (recorded, mut problem) = (fault.kind.clone(), None);
             if lacks_nodes || DESTRUCTIVE.iter().any(|it| fault.kind.starts_with(it)) {
@@ -245,10 +225,7 @@ impl Reproduction {
                 problem = Some("replaced by kill-one".to_owned());
             }
             match self.admit(&fault, requested) {
-                Ok(group) => {
-                    groups.insert(group.to_owned());
-                    self.candidates.faults.push(fault.clone());
-                }
+                Ok(()) => self.candidates.faults.push(fault.clone()),
                 Err(why) => problem = Some(why),
             }
             if let Some(why) = problem {
@@ -256,9 +233,6 @@ impl Reproduction {
             }
         }
 
-        if requested.is_none() {
-            self.candidates.groups = groups.into_iter().collect();
-        }
         let is_admitted = |kind: &&str| {
             self.admit(&Fault { kind: (*kind).into(), ..Fault::default() }, requested).is_ok()
         };
@@ -268,8 +242,8 @@ impl Reproduction {
         self.candidates.guesses = guesses;
     }
 
-    /// The fault's group, or why the fault is not injected.
-    fn admit(&self, fault: &Fault, requested: Option<&[String]>) -> Result<&'static str, String> {
+    /// Why the fault is not injected, if it is not.
+    fn admit(&self, fault: &Fault, requested: Option<&[String]>) -> Result<(), String> {
         let kind = nemesis::by_name(&fault.kind).ok_or("unknown to this system")?;
         if kind.group_name() == "upgrade" {
             return Err("upgrades are scheduled by --upgrade-to".into());
@@ -291,7 +265,7 @@ impl Reproduction {
         if !prepared.outside_model().is_empty() && !is_requested(kind.name) {
             return Err(format!("outside the fault model; --faults all,{} injects it", kind.name));
         }
-        prepared.unsupported_triggers().pop().map_or(Ok(kind.group_name()), Err)
+        prepared.unsupported_triggers().pop().map_or(Ok(()), Err)
     }
 }
 

@@ -1,27 +1,33 @@
 //! Runs candidate scenarios until one shows the history's anomaly or the budget ends.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use cluster::host::cpu_meter::CpuMeter;
 use cluster::host::scratch::Scratch;
 use judge::HistoryRules;
 use judge::causes::findings;
+use judge::finding::Finding;
 use judge::signature::Signature;
+use judge::triage::known::Known;
+use judge::triage::trial::Wanted;
 use results::fault_log::read_fault_log;
 use results::history::HistorySource;
 use results::{CheckVerdict, Overall, RunDir, RunVerdict, Settings, vacuity};
 use tokio::runtime::Handle;
 
 use super::candidates::Tactic;
+use super::turns::{SoakRuns, Turns};
 use super::{Anomaly, Reproduction, subject};
 use crate::executor::frontend::{Frontend, usage};
 use crate::executor::interrupts::Interrupts;
 use crate::executor::launcher::{Launcher, Unwatched};
 use crate::executor::{Strategy, execute, processors};
+use crate::guide::{Lesson, Origin};
+use crate::known;
 use crate::run::{Finished, Prepared, RunResult, UsageError};
-use crate::situations::cases::{self, Case};
 
 /// The search is abandoned after this many consecutive attempts without a verdict.
 const FAILURES_MAX: u32 = 8;
@@ -40,9 +46,18 @@ pub struct Hit {
     pub run: RunDir,
     pub verdict: Box<RunVerdict>,
     pub tactic: Tactic,
-    pub situation: Option<&'static str>,
+    pub situation: Option<String>,
     pub found: Vec<Anomaly>,
-    pub is_same_kind: bool,
+    pub relation: Relation,
+}
+
+/// What a run's violation has to do with the history's.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Relation {
+    SameKind,
+    /// It has a finding that explains the anomaly, with this signature.
+    Explains(Signature),
+    Unrelated,
 }
 
 #[derive(Default)]
@@ -61,13 +76,16 @@ pub struct Outcome {
     pub failed: u32,
     pub last_failure: Option<String>,
     pub has_harness_failure: bool,
-    /// The situations that were tried, and whether a run's records confirm them.
-    pub situations: BTreeMap<&'static str, bool>,
+    /// Runs with only known failures, and the signatures of those.
+    pub known: u32,
+    pub known_signatures: BTreeSet<Signature>,
+    /// The cases of the Raft suite that were tried, and whether a run's records confirm them.
+    pub situations: BTreeMap<String, bool>,
     pub hit: Option<Hit>,
 }
 
 impl Outcome {
-    /// Adds a run without a violation.
+    /// Adds a run without a violation, or with only known ones.
     fn count(&mut self, run: &RunDir, verdict: &RunVerdict) {
         self.runs += 1;
         for (sum, name) in self.operations.iter_mut().zip(["ok", "operations"]) {
@@ -80,7 +98,9 @@ impl Outcome {
                 count.effective;
         }
 
-        if verdict.verdict != Overall::Valid {
+        self.known += u32::from(verdict.verdict == Overall::Violation);
+        self.known_signatures.extend(findings(verdict).into_iter().map(|it| it.signature));
+        if verdict.verdict == Overall::Unknown {
             self.inconclusive += 1;
             let undecided = verdict.checks.iter().find(|it| it.verdict == CheckVerdict::Unknown);
             self.last_doubt = undecided.map(|it| format!("{}: {}", it.name, it.reason));
@@ -88,29 +108,26 @@ impl Outcome {
     }
 }
 
-struct TacticTime {
-    tactic: Tactic,
-    spent: Duration,
-    scenarios: usize,
-}
-
 struct Attempt {
     tactic: Tactic,
+    origin: Origin,
     scenario: Settings,
 }
 
 struct AttemptResult {
     tactic: Tactic,
-    situation: Option<&'static Case>,
-    seed: u64,
+    origin: Origin,
     finished: Result<Finished, UsageError>,
 }
 
 struct Search<'a> {
     reproduction: &'a Reproduction,
-    /// The scenario time of each tactic, divided by its weight. The one with the least runs next.
-    spent: Vec<TacticTime>,
-    seeds: std::iter::Take<std::ops::RangeInclusive<u64>>,
+    known: &'a Known,
+    turns: Turns,
+    soak: SoakRuns,
+    cpu: CpuMeter,
+    first_seed: u64,
+    runs_left: u32,
     failures_in_a_row: u32,
     is_done: bool,
     began: Instant,
@@ -139,36 +156,52 @@ impl Strategy for Search<'_> {
     type Output = AttemptResult;
 
     fn next(&mut self) -> Option<Self::Job> {
-        let seed = self.seeds.next().filter(|_| !self.should_stop())?;
-        let next = self.spent.iter_mut().min_by_key(|it| it.spent)?;
-        let scenario = self.reproduction.candidates.scenario(next.tactic, seed, next.scenarios);
-        next.spent += scenario.time_limit.0 / next.tactic.weight();
-        next.scenarios += 1;
-        Some(Attempt { tactic: next.tactic, scenario })
+        self.runs_left = self.runs_left.checked_sub(1).filter(|_| !self.should_stop())?;
+        let (tactic, nth) = self.turns.begin();
+        // Each tactic counts from the first seed, so the ordinary runs have the seeds of a soak.
+        let seed = self.first_seed.wrapping_add(nth.into());
+        let (origin, scenario) = match tactic {
+            Tactic::Situation | Tactic::Random => {
+                self.soak.next(tactic == Tactic::Situation, nth.into(), seed)
+            }
+            _ => {
+                let scenario = self.reproduction.candidates.scenario(tactic, seed, nth as usize);
+                (Origin::fresh(seed), scenario)
+            }
+        };
+        Some(Attempt { tactic, origin, scenario })
     }
 
-    fn observe(&mut self, AttemptResult { tactic, situation, seed, finished }: Self::Output) {
-        let Finished { run_dir: run, result, .. } = match finished {
+    fn observe(&mut self, AttemptResult { tactic, origin, finished }: Self::Output) {
+        self.turns.end(tactic, self.cpu.elapsed());
+        let finished = match finished {
             Ok(finished) => finished,
             Err(UsageError(why)) => return self.fail(why),
         };
-        if let Some(case) = situation {
-            let is_reached = self.outcome.situations.entry(case.id).or_default();
-            *is_reached = *is_reached || self.reproduction.prepared.has_reached(case, &run, seed);
+        let lesson = Lesson::of(&finished, &origin, &self.reproduction.prepared);
+        self.soak.learn(&origin, &lesson);
+        if let Some(id) = origin.situation.clone() {
+            *self.outcome.situations.entry(id).or_default() |= finished.case_missed().is_none();
         }
 
+        let Finished { run_dir: run, result, .. } = finished;
         match result {
-            _ if self.is_done => {}
+            _ if self.is_done || lesson.unserved_size.is_some() => {}
             RunResult::Judged(verdict) if verdict.verdict == Overall::Violation => {
-                self.outcome.runs += 1;
                 self.failures_in_a_row = 0;
-                let found = self.reproduction.anomalies(&run, &verdict);
-                let is_same_kind = self.reproduction.is_among(&found);
-                self.is_done = is_same_kind;
-                if is_same_kind || self.outcome.hit.is_none() {
-                    let situation = situation.map(|it| it.id);
+                let Some((found, relation)) = self.reproduction.compare(&run, &verdict, self.known)
+                else {
+                    self.outcome.count(&run, &verdict);
+                    let _ = fs::remove_dir_all(run.path());
+                    return;
+                };
+
+                self.outcome.runs += 1;
+                self.is_done = relation != Relation::Unrelated;
+                if self.is_done || self.outcome.hit.is_none() {
+                    let situation = origin.situation;
                     self.outcome.hit =
-                        Some(Hit { run, verdict, tactic, situation, found, is_same_kind });
+                        Some(Hit { run, verdict, tactic, situation, found, relation });
                     return;
                 }
             }
@@ -196,8 +229,7 @@ impl Strategy for Search<'_> {
             self.interrupts.end_runs_from(0);
         } else if self.shown.elapsed() >= PROGRESS_INTERVAL {
             self.shown = Instant::now();
-            let other = self.outcome.hit.as_ref().filter(|hit| !hit.is_same_kind);
-            let other = other.map_or("", |_| "; found another kind of anomaly");
+            let other = self.outcome.hit.as_ref().map_or("", |_| "; found another kind of anomaly");
             self.frontend.step(&format!("runs so far: {}{other}", self.outcome.runs));
         }
     }
@@ -209,6 +241,7 @@ impl Reproduction {
         &self,
         first_seed: u64,
         Limits { budget, runs, jobs }: Limits,
+        known: &Known,
         out: &Path,
         runtime: &Handle,
         frontend: &'static dyn Frontend,
@@ -219,13 +252,15 @@ impl Reproduction {
 
         let interrupts = &self.interrupts;
         let began = Instant::now();
-        let tactics = self.candidates.tactics().into_iter();
+        let soak = SoakRuns::new(self, budget / 2)?;
         let mut search = Search {
             reproduction: self,
-            spent: tactics
-                .map(|tactic| TacticTime { tactic, spent: Duration::ZERO, scenarios: 0 })
-                .collect(),
-            seeds: (first_seed..=u64::MAX).take(runs.unwrap_or(u32::MAX) as usize),
+            known,
+            turns: Turns::new(&self.candidates.tactics(), soak.has_suite()),
+            soak,
+            cpu: CpuMeter::start(),
+            first_seed,
+            runs_left: runs.unwrap_or(u32::MAX),
             failures_in_a_row: 0,
             is_done: false,
             began,
@@ -238,18 +273,12 @@ impl Reproduction {
 
         let workers = if self.prepared.backend().is_deterministic() { processors() } else { 1 };
         let workers = jobs.map_or(workers, |it| it as usize);
-        execute(&mut search, workers, |Attempt { tactic, scenario }| {
-            let seed = scenario.seed.unwrap_or_default();
+        execute(&mut search, workers, |Attempt { tactic, origin, scenario }| {
+            let seed = origin.seed;
             let run = |it: Prepared| {
                 runtime.block_on(it.run(seed, &scratch, interrupts.receiver(seed), &mut Unwatched))
             };
-            let situation = scenario.situation.as_ref().and_then(|id| cases::named(id).ok());
-            AttemptResult {
-                tactic,
-                situation,
-                seed,
-                finished: self.prepare(scenario).and_then(run),
-            }
+            AttemptResult { tactic, origin, finished: self.prepare(scenario).and_then(run) }
         });
 
         let mut outcome = search.outcome;
@@ -279,8 +308,43 @@ impl Reproduction {
         Ok(prepared)
     }
 
-    /// The signature of the finding that has the history's anomaly, which shrinking must preserve.
+    /// The anomalies of a failing run, and their relation to the history's. `None` if all are known.
+    fn compare(
+        &self,
+        run: &RunDir,
+        verdict: &RunVerdict,
+        known: &Known,
+    ) -> Option<(Vec<Anomaly>, Relation)> {
+        let rejected =
+            known::findings::observe(Some(run), verdict, &Wanted::any_of(&[]), known).rejected;
+        let (open, accepted): (Vec<Finding>, _) = findings(verdict)
+            .into_iter()
+            .partition(|it| known.failure.is_empty() || rejected.contains(&it.signature));
+        if rejected.is_empty() {
+            return None;
+        }
+
+        let has =
+            |all: &[Finding], it: &Anomaly| all.iter().any(|found| found.check.name == it.check);
+        let mut found = self.anomalies(run, verdict);
+        found.retain(|it| has(&open, it) || !has(&accepted, it));
+
+        let cause =
+            open.iter().find(|it| self.wanted.iter().any(|wanted| wanted.is_explained_by(it)));
+        let relation = match cause {
+            _ if self.is_among(&found) => Relation::SameKind,
+            Some(cause) => Relation::Explains(cause.signature.clone()),
+            None => Relation::Unrelated,
+        };
+        Some((found, relation))
+    }
+
+    /// The signature of the finding that has or explains the history's anomaly, which shrinking must
+    /// preserve.
     pub fn signature(&self, hit: &Hit) -> Option<Signature> {
+        if let Relation::Explains(cause) = &hit.relation {
+            return Some(cause.clone());
+        }
         let same = hit.found.iter().find(|it| self.is_among(std::slice::from_ref(it)))?;
         let mut of_check = findings(&hit.verdict);
         of_check.retain(|it| it.check.name == same.check);

@@ -85,6 +85,7 @@ fn refined(verdict: &RunVerdict, recording: &mut Recording, healed: Option<f64>)
         names.insert(LOST_WRITE);
     } else if loss::has_stale_read(recording) {
         names.insert(STALE_READ);
+        anomaly.may_be_loss = loss::lacks_write_at_end(recording, healed);
     }
 
     if names.is_empty() {

@@ -92,7 +92,7 @@ impl Prepared {
             kinds.retain(|it| it.assumes != Some(Assumption::Durable));
         }
         if self.heuristics.has(Heuristic::PlainFaults) {
-            super::pace::keep_plain(&mut kinds);
+            super::profile::keep_plain(&mut kinds);
         }
         super::profile::narrow(&mut kinds, self.heuristics, seed);
         kinds

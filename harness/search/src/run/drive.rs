@@ -3,6 +3,7 @@
 //! It joins the plan, the nodes' launcher and the recorder, hands them to the engine's real-time or
 //! lockstep driver, and records how the run ended. The caller, `execute`, then judges the run.
 
+use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ use cluster::net::Subnet;
 use cluster::system::Backend;
 use engine::coordinator::event::Ending;
 use engine::coordinator::{Plan, Selection, end_of_log};
-use engine::driver::sim::lockstep::{Lockstep, LockstepSetup};
+use engine::driver::sim::lockstep::{Lockstep, LockstepSetup, Stats, Transcript};
 use engine::driver::storage;
 use engine::driver::{DriveError, Launcher, RealTime, RealTransport, Recorder, Setup, Watcher};
 use results::manifest::RunOutcome;
@@ -20,14 +21,25 @@ use results::{Error, RunDir};
 use tokio::sync::mpsc;
 
 use super::Prepared;
-use super::execute::Repeatable;
-use super::wall_limit::WallLimit;
+use super::wall_limit::{Interrupts, WallLimit};
 
 /// A usage text begins within this many bytes of a log.
 const USAGE_BYTES: u64 = 2_048;
 
 /// Multiples of `time_limit` that a traced run adds to the default `wall_limit`.
 const TRACED_SLOWDOWN: u32 = 15;
+
+/// The results that only a lockstep run has.
+#[derive(Default)]
+pub(super) struct Repeatable {
+    pub transcript: Option<Transcript>,
+    pub stats: Option<Stats>,
+    pub digest: BTreeMap<String, String>,
+    /// The lockstep turns after which the run was interrupted.
+    pub stopped: Vec<u64>,
+    /// The files of the host that traced programs used.
+    pub used: BTreeMap<std::path::PathBuf, tracer::computer::Use>,
+}
 
 impl Prepared {
     #[expect(clippy::too_many_arguments, reason = "the parts of one run")]
@@ -38,7 +50,7 @@ impl Prepared {
         epoch_ns: u64,
         began: Instant,
         repeatable: &mut Repeatable,
-        interrupts: mpsc::Receiver<()>,
+        interrupts: &Interrupts,
         watcher: &mut dyn Watcher,
     ) -> Result<Ending, String> {
         let nodes = self.nodes();
@@ -62,7 +74,7 @@ impl Prepared {
         let launcher = self.launcher(seed, run_dir, epoch_ns).map_err(|e| e.to_string())?;
 
         let limit = self.wall_limit(&plan);
-        let (wall_limit, interrupts) = WallLimit::start(limit, interrupts);
+        let (wall_limit, interrupts) = WallLimit::start(limit, interrupts.clone());
         let driven = match transport {
             Some(transport) => {
                 let setup = Setup { plan, launcher, recorder, transport, began };

@@ -15,11 +15,15 @@ use engine::driver::sim::lockstep::{Stats, Transcript};
 use engine::driver::{storage, tidy_containers};
 use judge::JudgeError;
 use results::manifest::RunOutcome;
-use results::{HarnessFailure, Overall, RunDir, RunVerdict};
+use results::scenario::CaseRun;
+use results::{HarnessFailure, Overall, RunDir, RunVerdict, Settings};
 use tokio::sync::mpsc;
 
 use super::admission::Admission;
-use super::{Prepared, UsageError};
+use super::drive::Repeatable;
+use super::repetitions::Repetitions;
+use super::wall_limit::Interrupts;
+use super::{Prepared, UsageError, profile};
 
 /// A finished run.
 pub struct Finished {
@@ -37,6 +41,18 @@ pub struct Finished {
     pub digest: BTreeMap<String, String>,
 }
 
+impl Finished {
+    /// Why this run of a case of the Raft suite has not tested its situation; `None` if it has.
+    pub fn case_missed(&self) -> Option<String> {
+        let case = Manifest::read(&self.run_dir.manifest()).ok().and_then(|it| it.internal.case);
+        match (&self.result, case) {
+            (RunResult::Judged(_), Some(case)) if !case.outcome.is_reached() => Some(case.evidence),
+            (RunResult::Judged(verdict), Some(_)) if verdict.verdict != Overall::Unknown => None,
+            _ => Some("its run was undecided".to_owned()),
+        }
+    }
+}
+
 /// Several runs of one seed.
 pub struct Repeated {
     /// In the order of execution.
@@ -45,18 +61,6 @@ pub struct Repeated {
     pub difference: Option<String>,
     /// In lockstep, whether all runs completed with the same digest and verdicts.
     pub is_alike: bool,
-}
-
-/// The results that only a lockstep run has.
-#[derive(Default)]
-pub(super) struct Repeatable {
-    pub transcript: Option<Transcript>,
-    pub stats: Option<Stats>,
-    pub digest: BTreeMap<String, String>,
-    /// The lockstep turns after which the run was interrupted.
-    pub stopped: Vec<u64>,
-    /// The files of the host that traced programs used.
-    pub used: BTreeMap<std::path::PathBuf, tracer::computer::Use>,
 }
 
 /// The verdict of a run, or the reason why it has none.
@@ -97,7 +101,7 @@ impl Prepared {
         interrupts: mpsc::Receiver<()>,
         watcher: &mut dyn Watcher,
     ) -> Result<Finished, UsageError> {
-        let drawn = self.drawn_settings(seed).map(|it| self.for_scenario(it)).transpose()?;
+        let drawn = self.drawn_settings(seed)?.map(|it| self.for_scenario(it)).transpose()?;
         let drawn = drawn.as_ref().unwrap_or(self);
 
         let _admission = match self.backend().is_traced() {
@@ -118,20 +122,22 @@ impl Prepared {
             false => (logging::into_file(&run_dir.harness_log()).ok(), None),
         };
         let mut repeatable = Repeatable { transcript, ..Repeatable::default() };
+        let interrupts = Interrupts::new(interrupts.into());
         let driven = drawn
-            .drive(seed, &run_dir, epoch_ns, began, &mut repeatable, interrupts, watcher)
+            .drive(seed, &run_dir, epoch_ns, began, &mut repeatable, &interrupts, watcher)
             .await;
-        drop((log, log_of_thread));
         let driven_in = began.elapsed();
 
         let driven = match driven {
-            Ok(Ending::ContractBroken) => {
-                let repeated =
-                    drawn.repeat_unfinished_step(seed, &run_dir, epoch_ns, watcher).await;
-                repeated.map(|()| Ending::ContractBroken).map_err(|it| storage::explain(&it))
+            Ok(ending) => {
+                let again = Repetitions { drawn, run_dir: &run_dir, epoch_ns, interrupts, watcher };
+                let examined = again.examine(seed, &ending).await;
+                examined.map(|()| ending).map_err(|it| storage::explain(&it))
             }
-            other => other,
+            Err(why) => Err(why),
         };
+        drop((log, log_of_thread));
+
         let driven = driven.and_then(|ending| {
             // A user's checker could mistake the gaps of an incomplete history for a violation.
             if ending == Ending::Completed {
@@ -165,29 +171,15 @@ impl Prepared {
         Ok(Finished { run_dir, result, stats, driven_in, transcript, digest })
     }
 
-    /// A step's timeout is in real time, so only a second run can tell a hang from a busy host.
-    async fn repeat_unfinished_step(
-        &self,
-        seed: u64,
-        run_dir: &RunDir,
-        epoch_ns: u64,
-        watcher: &mut dyn Watcher,
-    ) -> Result<(), results::Error> {
-        let mut manifest = Manifest::read(&run_dir.manifest())?;
-        let Some(first) = &mut manifest.internal.unfinished_step else { return Ok(()) };
-
-        let scratch = run_dir.path().join("repetition");
-        let again = RunDir::create_unlinked(&scratch, 0, || 0)?;
-        let (_sender, interrupts) = mpsc::channel(1);
-        let (began, repeatable) = (Instant::now(), &mut Repeatable::default());
-        // If it fails in another way, the first run stays undecided.
-        let _ = self.drive(seed, &again, epoch_ns, began, repeatable, interrupts, watcher).await;
-        let second =
-            Manifest::read(&again.manifest()).ok().and_then(|it| it.internal.unfinished_step);
-        let _ = std::fs::remove_dir_all(scratch);
-
-        first.is_repeated = second.as_ref() == Some(first);
-        manifest.write(&run_dir.manifest())
+    /// The settings of this seed, if the scenario leaves some to it.
+    fn drawn_settings(&self, seed: u64) -> Result<Option<Settings>, UsageError> {
+        if let Some(run @ CaseRun { attempt: Some(attempt), .. }) = &self.scenario.case {
+            return self.attempt(run, *attempt, seed).map(Some);
+        }
+        Ok(match self.situation()? {
+            Some(case) => Some(self.variation(case, seed)),
+            None => profile::draw(&self.scenario, &self.built.system.sizes, seed),
+        })
     }
 
     /// Runs a seed several times. In lockstep, each run is compared with the first: the nodes'

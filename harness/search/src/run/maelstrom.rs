@@ -55,8 +55,8 @@ pub fn traced_defaults(given: &PartialSettings) -> PartialSettings {
     }
 }
 
-/// The heuristics of a run. With faults, the backend `traced-stdio` also enables the guided
-/// search's heuristics that need no feedback from earlier runs.
+/// The heuristics of a run. With faults, the backend `traced-stdio` also enables those of the
+/// guided search.
 pub fn heuristics(scenario: &Settings, system: &System) -> Result<Heuristics, UsageError> {
     let mut changes = scenario.heuristics().to_vec();
     let has_faults = !scenario.fault.is_empty() || scenario.faults.iter().any(|it| it != "none");

@@ -22,6 +22,7 @@ pub mod inputs;
 mod links;
 mod maelstrom;
 mod notes;
+mod open_cases;
 mod pace;
 pub mod page;
 mod plan;
@@ -29,10 +30,12 @@ mod prepared;
 mod profile;
 mod provenance;
 mod recorded;
+mod repetitions;
 mod same_image;
 mod service_names;
 mod setup;
 mod situation;
+mod suite;
 mod surroundings;
 pub mod symptom;
 mod triggers;
@@ -46,10 +49,12 @@ pub use defaults::{resolve_for_search, resolve_with_origins};
 pub use execute::{Finished, Repeated, RunResult, storage_problem};
 pub use hooks::Hooks;
 pub use identity::FileStamps;
+pub use open_cases::OpenCases;
 pub use prepared::Prepared;
 pub use profile::{is_scripted, overlaid};
 pub use provenance::Provenance;
 pub use setup::begins_ns;
+pub use suite::RUNS_PER_CASE;
 
 /// The scenario or its system is invalid; exit code 2.
 #[derive(Debug, thiserror::Error)]

@@ -87,6 +87,7 @@ impl Prepared {
         };
 
         prepared.situation()?;
+        prepared.case()?;
         Ok(prepared)
     }
 

@@ -1,16 +1,13 @@
-//! Varies the runs of a search by seed: their number of nodes, timing of faults, rate, length and
-//! kinds of faults. These settings are a run's profile.
+//! Draws a seed's *profile*: the number of nodes, the start, the timing and kinds of faults, the rate
+//! and the length of its run.
 //!
-//! Different bugs need different settings, so one fixed choice would miss some. A search marks the
-//! settings that the user left unset with the heuristics `drawn-*`. Each seed then chooses those at
-//! random, and its run records the result.
+//! Different bugs need different settings, so one fixed choice would miss some. [`Open`] says which
+//! of them nobody has fixed. [`draw`] chooses those, and the run records the result.
 
 use std::time::Duration;
 
-use cluster::nemesis::schedule::heuristics::Heuristic::{
-    self, DrawnFaults, DrawnLength, DrawnPace, DrawnRate, DrawnSize,
-};
-use cluster::nemesis::schedule::heuristics::{self, Heuristics};
+use cluster::nemesis::schedule::heuristics::{Heuristic, Heuristics};
+use cluster::nemesis::schedule::open::Open;
 use cluster::nemesis::{self, FaultKind};
 use cluster::system::{self, Backend};
 use results::scenario::Mode;
@@ -18,15 +15,32 @@ use results::{PartialSettings, Settings, Span};
 use workloads::random::{Draw, Stream};
 
 use super::Prepared;
+use super::pace::ROOMY;
 
-/// Each marker, with the scenario keys that fix its setting.
-const MARKERS: [(Heuristic, &[&str]); 5] = [
-    (DrawnSize, &["nodes", "byzantine"]),
-    (DrawnPace, &["fault_interval", "fault_duration"]),
-    (DrawnRate, &["rate"]),
-    (DrawnLength, &["time_limit"]),
-    (DrawnFaults, &["faults"]),
-];
+/// The position of each setting in the random stream. Another number changes what each seed does.
+const SIZE_DRAW: u64 = 26;
+const PACE_DRAW: u64 = 27;
+const RATE_DRAW: u64 = 28;
+const LENGTH_DRAW: u64 = 29;
+const FAULTS_DRAW: u64 = 30;
+
+/// The shares of seeds with a fault before the first election, with a workload that begins before
+/// it too, and with mostly idle clients.
+const OPENING_FAULT_SHARE: f64 = 0.3;
+const EARLY_START_SHARE: f64 = 0.15;
+const TRICKLE_SHARE: f64 = 0.2;
+
+/// The share of seeds with long faults.
+const LONG_SHARE: f64 = 0.5;
+/// The mean durations of long faults in seconds. A fault lasts up to 1.75 times the mean. Real time
+/// omits the last one.
+const LONG_MEANS: [u64; 3] = [8, 20, 50];
+/// After a long fault, a node may need a state transfer.
+const LONG_RECOVERY: Duration = Duration::from_mins(2);
+/// The faults that a failure detector notices, and that leave some nodes running.
+const PLAIN_KINDS: [&str; 5] =
+    ["partition-one", "partition-minority", "partition-halves", "kill-one", "pause-one"];
+
 /// The factors of the default settings, in eighths.
 const INTERVALS: [u32; 6] = [1, 2, 4, 8, 8, 16];
 const DURATIONS: [u32; 4] = [2, 4, 8, 8];
@@ -52,15 +66,10 @@ const RECOVERY_GROUPS: [&str; 3] = ["kill", "restart", "action"];
 
 /// A scenario file under these flags. The seed does not draw a setting that a flag fixes.
 pub fn overlaid(mut file: PartialSettings, flags: PartialSettings) -> PartialSettings {
-    let given = flags.keys();
-    for (marker, _) in MARKERS.iter().filter(|it| it.1.iter().any(|key| given.contains(key))) {
-        file.heuristics.iter_mut().for_each(|all| all.retain(|name| name != marker.name()));
-    }
-    if given.contains(&"rate") {
-        let lowers_rate = |name: &str| {
-            [Heuristic::DrawnLoad, Heuristic::Trickle].iter().any(|it| it.name() == name)
-        };
-        file.heuristics.iter_mut().for_each(|all| all.retain(|name| !lowers_rate(name)));
+    let fixed = Open::fixed_by(&flags.keys());
+    fixed.remove_from(&mut file.heuristics);
+    if let Some(names) = file.heuristics.as_mut().filter(|_| fixed.load) {
+        names.retain(|name| name != Heuristic::Trickle.name());
     }
     file.overlaid_by(flags)
 }
@@ -72,136 +81,161 @@ pub fn is_scripted(scenario: &Settings) -> bool {
         || !scenario.branch.is_empty()
         || scenario.episode.is_some()
         || scenario.situation.is_some()
+        || scenario.case.is_some()
         || scenario.upgrade_to.is_some()
 }
 
 /// Whether these keys of the user fix the number of nodes. A workload may name particular ones.
 pub(super) fn fixes_size(given: &[&str]) -> bool {
-    ["nodes", "byzantine", "workload"].iter().any(|key| given.contains(key))
-}
-
-/// Removes the markers of all settings that the seed would draw.
-pub(super) fn forget_markers(run: &mut Settings) {
-    run.heuristics.iter_mut().for_each(|all| all.retain(|name| !heuristics::is_marker(name)));
+    Open::fixed_by(given).size || given.contains(&"workload")
 }
 
 impl Prepared {
-    /// The heuristics of a search, and the markers of the settings that it may draw. `given` has the
-    /// keys that the user set.
-    /// The guided search branches at recorded times, so it draws only the size.
+    /// The heuristics of a search, with the settings that it may draw. `given` has the keys that
+    /// the user set. Only the runs of an unmodified server vary in more than their size.
     pub(crate) fn open_profile(&self, given: &[&str], is_guided: bool) -> Vec<String> {
-        let is_product = self.backend() == Backend::TracedLockstep && !is_guided;
-        let is_open = |(marker, keys): &&(Heuristic, &[&str])| match marker {
-            DrawnSize => !self.built.system.sizes.is_empty() && !fixes_size(given),
-            _ => is_product && self.is_open(keys, given),
-        };
-
-        let tactics =
-            [Heuristic::CalmActions, Heuristic::BackOff].into_iter().filter(|_| is_product);
-        let all = MARKERS.iter().filter(is_open).map(|it| it.0).chain(tactics);
-        all.map(|it| it.name().to_owned()).collect()
-    }
-
-    /// Whether a search may change these keys: neither the user nor the user's system file sets one.
-    pub(super) fn is_open(&self, keys: &[&str], given: &[&str]) -> bool {
         let system = &self.built.system;
         let files = [&system.defaults, &system.search_defaults].into_iter().flatten();
-        let kept = Vec::from_iter(files.filter(|_| !self.is_built_in()).flat_map(|it| it.keys()));
-        !keys.iter().any(|key| given.contains(key) || kept.contains(key))
+        let of_file = files.filter(|_| !self.is_built_in()).flat_map(|it| it.keys());
+        let fixed = Open::fixed_by(&Vec::from_iter(of_file.chain(given.iter().copied())));
+
+        let is_product = self.backend() == Backend::TracedLockstep && !is_guided;
+        let open = Open {
+            size: !system.sizes.is_empty() && !fixes_size(given),
+            pace: is_product && !fixed.pace,
+            rate: is_product && !fixed.rate,
+            length: is_product && !fixed.length,
+            faults: is_product && !fixed.faults,
+            ..Open::default()
+        };
+
+        let tactics = [Heuristic::CalmActions, Heuristic::BackOff].map(Heuristic::name);
+        let tactics = tactics.into_iter().filter(|_| is_product);
+        open.names().into_iter().chain(tactics).map(str::to_owned).collect()
     }
 
     pub(super) fn is_built_in(&self) -> bool {
         system::built_in_names().contains(&system::without_version(&self.scenario.system))
     }
-
-    /// The settings of this seed, if the scenario leaves some to be drawn.
-    pub(super) fn drawn_settings(&self, seed: u64) -> Option<Settings> {
-        if let Ok(Some(case)) = self.situation() {
-            return Some(self.variation(case, seed));
-        }
-
-        let varied = super::pace::vary(&self.scenario, self.heuristics, seed);
-        let slow =
-            super::pace::draw(varied.as_ref().unwrap_or(&self.scenario), self.heuristics, seed)
-                .or(varied);
-        if !MARKERS.iter().any(|it| self.heuristics.has(it.0))
-            || self.scenario.mode != Mode::Lockstep
-        {
-            return slow;
-        }
-        let run = slow.unwrap_or_else(|| self.scenario.clone());
-        let has_long_faults = run.fault_duration != self.scenario.fault_duration;
-        Some(draw(run, self.heuristics, &self.built.system.sizes, has_long_faults, seed))
-    }
 }
 
-fn draw(
-    mut run: Settings,
-    open: Heuristics,
-    sizes: &[u32],
-    has_long_faults: bool,
-    seed: u64,
-) -> Settings {
-    let stream = Stream::new(seed, "profile");
-    let of = |marker: Heuristic| open.has(marker).then(|| stream.at(marker as u64));
+/// The settings of this seed, if the scenario leaves any open. `sizes` are those of the system file.
+pub(super) fn draw(scenario: &Settings, sizes: &[u32], seed: u64) -> Option<Settings> {
+    let mut run = scenario.clone();
+    let open = Open::take(&mut run.heuristics);
+    if run.heuristics == scenario.heuristics {
+        return None;
+    }
+
+    let mut added = Vec::new();
+    let has_long_faults = open.long_faults && lengthen_faults(&mut run, open, seed);
+    added.extend((has_long_faults && open.plain_faults).then_some(Heuristic::PlainFaults));
+
+    if run.episode.is_none() && run.fault.is_empty() && run.op.is_empty() {
+        // One draw decides on both kinds of start, so an early start implies an opening fault.
+        let chance = |of: Heuristic, share| Stream::new(seed, of.name()).at(0).chance(share);
+        let starts = |share| open.start && chance(Heuristic::DrawnStart, share);
+        added.extend(starts(OPENING_FAULT_SHARE).then_some(Heuristic::OpeningFault));
+        added.extend(starts(EARLY_START_SHARE).then_some(Heuristic::EarlyStart));
+        let trickles = open.load && chance(Heuristic::DrawnLoad, TRICKLE_SHARE);
+        added.extend(trickles.then_some(Heuristic::Trickle));
+    }
+
+    if run.mode == Mode::Lockstep {
+        let stream = Stream::new(seed, "profile");
+        if open.size {
+            // The faults that a user has selected may need peers.
+            let fits = |size: &&u32| **size > 2 || nemesis::are_all(&run.faults);
+            let sizes = Vec::from_iter(sizes.iter().filter(fits));
+            run.nodes = stream.at(SIZE_DRAW).pick(&sizes).map_or(run.nodes, |it| **it);
+        }
+
+        if run.episode.is_some() && open.length {
+            run.time_limit.0 = run.time_limit.0.saturating_mul(EPISODES_LENGTH_FACTOR);
+        } else if run.episode.is_none() && !has_long_faults {
+            added.extend(scale(&mut run, open, &stream));
+        }
+        let is_local = run.nodes == 1 && (open.size || added.contains(&Heuristic::NarrowFaults));
+        added.extend(is_local.then_some(Heuristic::LocalFaults));
+    }
+
+    // The user's changes come last, so they can switch these off.
+    let added = added.iter().map(|it| it.name().to_owned());
+    let names = Vec::from_iter(added.chain(run.heuristics().to_vec()));
+    Some(Settings { heuristics: Some(names).filter(|it| !it.is_empty()), ..run })
+}
+
+/// Gives some seeds long faults, and returns whether this is one.
+fn lengthen_faults(run: &mut Settings, open: Open, seed: u64) -> bool {
+    let mut draw = Stream::new(seed, "long-faults").at(0);
+    if !draw.chance(LONG_SHARE) {
+        return false;
+    }
+
+    let means = if run.mode == Mode::Lockstep { &LONG_MEANS[..] } else { &LONG_MEANS[..2] };
+    let mean = Duration::from_secs(*draw.pick(means).expect("there are means"));
+    let usual_length = run.time_limit;
+    if run.time_limit.0 < ROOMY {
+        run.time_limit = Span(mean * 5 / 2 + Duration::from_secs(10));
+    }
+    run.fault_duration = Span(mean.min(Duration::from_secs(run.time_limit.0.as_secs() * 2 / 5)));
+    run.fault_interval = Span(run.fault_duration.0 / 4);
+
+    if open.light_load {
+        run.rate = system::spread_rate(run.rate, usual_length, run.time_limit);
+    }
+    if open.long_recovery {
+        allow_state_transfer(run);
+    }
+    true
+}
+
+/// Applies the heuristic `long-recovery`.
+pub(super) fn allow_state_transfer(run: &mut Settings) {
+    run.recovery_limit = Span(LONG_RECOVERY.max(run.recovery_limit.0));
+}
+
+/// Scales the pace, the length and the rate, and returns the heuristics that the seed adds.
+fn scale(run: &mut Settings, open: Open, stream: &Stream) -> Vec<Heuristic> {
     let eighths = |all: &[u32], draw: &mut Draw| draw.pick(all).copied().unwrap_or(8);
+    let scaled =
+        |span: Span, by| Span(Duration::from_millis((span.0 / 8 * by).as_millis().max(1) as u64));
     let mut added = Vec::new();
 
-    if let Some(mut draw) = of(DrawnSize) {
-        // The faults that a user has selected may need peers.
-        let fits = |size: &&u32| **size > 2 || nemesis::are_all(&run.faults);
-        run.nodes =
-            draw.pick(&Vec::from_iter(sizes.iter().filter(fits))).map_or(run.nodes, |it| **it);
-        added.extend((run.nodes == 1).then_some(Heuristic::LocalFaults));
-    }
-
-    if run.episode.is_some() {
-        if open.has(DrawnLength) {
-            run.time_limit.0 = run.time_limit.0.saturating_mul(EPISODES_LENGTH_FACTOR);
-        }
-    } else if !has_long_faults {
-        let scaled = |span: Span, by| {
-            Span(Duration::from_millis((span.0 / 8 * by).as_millis().max(1) as u64))
-        };
-        let Settings { rate, time_limit, .. } = run;
-
-        if let Some(mut draw) = of(DrawnPace) {
-            run.fault_interval = scaled(run.fault_interval, eighths(&INTERVALS, &mut draw));
-            run.fault_duration = scaled(run.fault_duration, eighths(&DURATIONS, &mut draw));
-            added.extend(TACTICS.iter().filter(|it| draw.chance(it.1)).flat_map(|it| it.0));
-            // Every fault stops a single node, so overlapping ones would leave it no time to serve.
-            if run.nodes == 1 && run.fault_duration > run.fault_interval {
-                run.fault_duration = run.fault_interval;
-            }
-        }
-
-        if let Some(mut draw) = of(DrawnLength) {
-            let least = run.fault_interval.0.max(run.fault_duration.0).saturating_mul(FAULTS_MIN);
-            run.time_limit =
-                scaled(time_limit, eighths(&LENGTHS, &mut draw)).max(Span(least)).min(time_limit);
-        }
-
-        if let Some((mut draw, rate)) = of(DrawnRate).zip(rate) {
-            let least = MIN_OK_MARGIN * run.min_ok as f64 / run.time_limit.0.as_secs_f64();
-            run.rate = Some(
-                (rate * f64::from(eighths(&RATES, &mut draw)) / 8.0)
-                    .max(least.ceil().min(rate * 2.0)),
-            );
-        }
-
-        if of(DrawnFaults).is_some_and(|mut draw| draw.chance(NARROW_SHARE)) {
-            added.push(Heuristic::NarrowFaults);
-            if run.nodes == 1 && !added.contains(&Heuristic::LocalFaults) {
-                added.push(Heuristic::LocalFaults);
-            }
+    if open.pace {
+        let draw = &mut stream.at(PACE_DRAW);
+        run.fault_interval = scaled(run.fault_interval, eighths(&INTERVALS, draw));
+        run.fault_duration = scaled(run.fault_duration, eighths(&DURATIONS, draw));
+        added.extend(TACTICS.iter().filter(|it| draw.chance(it.1)).flat_map(|it| it.0));
+        // Every fault stops a single node, so overlapping ones would leave it no time to serve.
+        if run.nodes == 1 && run.fault_duration > run.fault_interval {
+            run.fault_duration = run.fault_interval;
         }
     }
 
-    let names = run.heuristics.get_or_insert_default();
-    names.retain(|name| MARKERS.iter().all(|it| it.0.name() != name));
-    // The user's changes come last, so they can switch these off.
-    names.splice(..0, added.iter().map(|it| it.name().to_owned()));
-    run
+    if open.length {
+        let least = run.fault_interval.0.max(run.fault_duration.0).saturating_mul(FAULTS_MIN);
+        let drawn = scaled(run.time_limit, eighths(&LENGTHS, &mut stream.at(LENGTH_DRAW)));
+        run.time_limit = drawn.max(Span(least)).min(run.time_limit);
+    }
+
+    if let Some(rate) = run.rate.filter(|_| open.rate) {
+        let least = MIN_OK_MARGIN * run.min_ok as f64 / run.time_limit.0.as_secs_f64();
+        let drawn = rate * f64::from(eighths(&RATES, &mut stream.at(RATE_DRAW))) / 8.0;
+        run.rate = Some(drawn.max(least.ceil().min(rate * 2.0)));
+    }
+
+    let is_narrow = open.faults && stream.at(FAULTS_DRAW).chance(NARROW_SHARE);
+    added.extend(is_narrow.then_some(Heuristic::NarrowFaults));
+    added
+}
+
+/// Applies the heuristic `plain-faults`.
+pub fn keep_plain(kinds: &mut Vec<&'static FaultKind>) {
+    let is_plain = |it: &&FaultKind| PLAIN_KINDS.contains(&it.name);
+    if kinds.iter().any(is_plain) {
+        kinds.retain(is_plain);
+    }
 }
 
 /// Applies the heuristics `recoveries`, `local-faults` and `narrow-faults`.
@@ -231,15 +265,16 @@ pub fn narrow(kinds: &mut Vec<&'static FaultKind>, heuristics: Heuristics, seed:
 mod tests {
     use std::collections::BTreeSet;
 
+    use cluster::nemesis::schedule::heuristics::Heuristic::*;
+
     use super::*;
 
     fn drawn(markers: &[Heuristic], change: fn(&mut Settings)) -> Vec<Settings> {
         let names = Vec::from_iter(markers.iter().map(|it| it.name().to_owned()));
-        let open = Heuristics::parse(&names).unwrap();
         let mut run = Settings::of_mode(Mode::Lockstep);
         run.heuristics = Some(names);
         change(&mut run);
-        (0..200).map(|seed| draw(run.clone(), open, &[1, 3, 5], false, seed)).collect()
+        (0..200).map(|seed| draw(&run, &[1, 3, 5], seed).unwrap()).collect()
     }
 
     #[test]
@@ -251,7 +286,9 @@ mod tests {
             |it| format!("{:?}", it.time_limit),
             |it| format!("{}", it.heuristics().contains(&"narrow-faults".to_owned())),
         ];
-        for (at, (marker, _)) in MARKERS.iter().enumerate() {
+        for (at, marker) in
+            [DrawnSize, DrawnPace, DrawnRate, DrawnLength, DrawnFaults].iter().enumerate()
+        {
             let runs = drawn(&[*marker], |_| {});
             let varies = settings.map(|of| BTreeSet::from_iter(runs.iter().map(of)).len() > 1);
             assert_eq!(varies, std::array::from_fn(|it| it == at), "{marker:?}");
@@ -286,5 +323,83 @@ mod tests {
             BTreeSet::from_iter(kinds.iter().map(|it| it.group_name())).len()
         };
         assert_eq!(BTreeSet::from_iter((0..50).map(groups)), [1, 2].into());
+    }
+
+    /// The settings of the seeds 0 to 39, for two nodes without `timing`.
+    fn resolved(system_keys: &str, keys: &str) -> Vec<Settings> {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("x.toml");
+        let model = "model = { family = 'none', durable = true, retry_safe = false, peer_delivery = 'fifo' }";
+        let text = format!(
+            "name = 'x'\ncommand = ['x']\nports.client = 1\ncommands.during = ['x']\n{model}\n{system_keys}"
+        );
+        std::fs::write(&path, text).unwrap();
+        let text = format!("system = {path:?}\nmode = 'lockstep'\nnodes = 2\n{keys}");
+        let scenario = crate::run::resolve(toml::from_str(&text).unwrap()).unwrap();
+        let of_seed = |scenario: &Settings, seed| draw(scenario, &[], seed);
+        let settle = |seed| {
+            let run = of_seed(&scenario, seed).unwrap_or(scenario.clone());
+            assert_eq!(of_seed(&run, seed), None, "a replay must not draw again");
+            run
+        };
+        (0..40).map(settle).collect()
+    }
+
+    #[test]
+    fn some_seeds_get_long_faults_with_the_same_number_of_operations() {
+        let all = resolved("", "");
+        let seconds = std::collections::BTreeSet::from_iter(
+            all.iter().map(|it| it.fault_duration.0.as_secs()),
+        );
+        assert_eq!(Vec::from_iter(seconds), [0, 8, 20, 50]);
+        for run in all {
+            let operations = run.rate.unwrap() * run.time_limit.0.as_secs_f64();
+            assert!((75.0..150.0).contains(&operations), "{operations}");
+        }
+    }
+
+    #[test]
+    fn explicit_settings_are_kept() {
+        for keys in [
+            "fault_duration = '800ms'",
+            "fault_interval = '1s'",
+            "time_limit = '20s'",
+            "seed = 1",
+            "heuristics = ['no-long-faults']",
+        ] {
+            assert!(
+                resolved("", keys).iter().all(|it| it.fault_duration.0.as_millis() == 800),
+                "{keys}"
+            );
+        }
+        let all = resolved("defaults.rate = 7", "time_limit = '1m'");
+        assert!(all.iter().all(|it| it.rate == Some(7.0) && it.time_limit.0 == ROOMY));
+        assert!(all.iter().any(|it| it.fault_duration.0.as_secs() == 24));
+        assert!(
+            resolved("", "recovery_limit = '30s'")
+                .iter()
+                .all(|it| it.recovery_limit.0.as_secs() == 30)
+        );
+        assert!(resolved("", "rate = 7").iter().all(|it| it.rate == Some(7.0)));
+    }
+
+    #[test]
+    fn declared_timing_sets_the_lengths_of_every_seed() {
+        let timing = "timing = { election_timeout_ms_min = 5000, election_timeout_ms_max = 10000 }";
+        assert!(resolved(timing, "").iter().all(|it| it.fault_duration.0.as_secs() == 20));
+    }
+
+    #[test]
+    fn a_maelstrom_node_draws_no_opening_fault() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("x.toml");
+        let system = "name = 'x'\ncommand = ['x']\nmodes = ['stdio']\nmaelstrom = true\n\
+            model = { family = 'none', durable = false, retry_safe = false, peer_delivery = 'lossy' }";
+        std::fs::write(&path, system).unwrap();
+
+        let text =
+            format!("system = {path:?}\nmode = 'lockstep'\nnodes = 2\nworkload = 'unique-ids'");
+        let scenario = crate::run::resolve(toml::from_str(&text).unwrap()).unwrap();
+        assert_eq!(scenario.heuristics().join(","), "long-outage");
     }
 }

@@ -1,33 +1,39 @@
-//! Fits the cases of [`crate::situations`] to a system: says which of them it can take, and turns
-//! the key `situation` into the script of one seed.
+//! Fits the cases of [`crate::situations`] to a system: says what each needs, and turns
+//! the key `situation` into the random variation of one seed.
 
 use std::time::Duration;
 
-use checker::families::{Failures, raft};
+use checker::families::raft;
+use cluster::nemesis;
 use cluster::nemesis::schedule::heuristics::Heuristic;
-use cluster::nemesis::{self, FaultKind};
+use cluster::nemesis::schedule::open::Open;
+use cluster::system::model;
 use cluster::system::options::{Draws, Values};
-use cluster::system::{Backend, model};
 use protocol::NodeId;
 use protocol::describe::NodeOption;
-use results::{RunDir, Settings};
+use results::script::ScriptedFault;
+use results::{Settings, Span};
 use serde_json::json;
 use workloads::Keys;
 use workloads::random::Stream;
 
-use super::profile::{fixes_size, forget_markers, is_scripted};
-use super::{Prepared, UsageError, faults, pace};
-use crate::situations::cases::{self, CASES, Case, Need, Steering};
+use super::profile::{self, is_scripted};
+use super::{Prepared, UsageError, faults};
+use crate::situations::cases::{self, Case, Need, Steering};
 use crate::situations::load::Load;
-use crate::situations::record::Record;
-use crate::situations::script::{self, Script, Terms};
+use crate::situations::script::{Script, Terms};
 
 const SNAPSHOT_ENTRIES: &str = "snapshot_entries";
 /// Options that delay compaction.
 const RETENTION: [&str; 4] = ["snapshot_keep", "snapshot_growth", "trailing_logs", "kept_entries"];
 
 /// The scripts distinguish their attempts by the remainders of 2, 3 and 4.
-const ATTEMPTS: u64 = 12;
+pub(super) const ATTEMPTS: u64 = 12;
+/// The share of variations with a kill at a crash point, and the file operations before it.
+const CRASH_SHARE: f64 = 0.3;
+const CRASH_AFTER: std::ops::Range<u64> = 0..4;
+/// The id of that kill, which follows those of the scripts.
+const CRASH_ID: u32 = 30_000;
 /// How long a stage waits for progress, in election timeouts. Only a deterministic run of the suite
 /// can blame a system for the lack of it, and waits longer.
 const PATIENCE: u32 = 10;
@@ -99,7 +105,7 @@ impl Prepared {
                 (self.has_snapshots(), format!("the option `{SNAPSHOT_ENTRIES}`"))
             }
             Need::LargeValues => (
-                self.takes_scripted_writes() && !system.maelstrom,
+                self.takes_scripted_writes() && system.client.is_none() && !system.maelstrom,
                 "nodes that take any JSON as a key or value".to_owned(),
             ),
             Need::Pauses => (
@@ -111,7 +117,7 @@ impl Prepared {
         (!has).then_some(what)
     }
 
-    fn declares_event(&self, ev: &str) -> bool {
+    pub(super) fn declares_event(&self, ev: &str) -> bool {
         let system = &self.built.system;
         let is_listed =
             system.trace_events.is_empty() || system.trace_events.iter().any(|it| it == ev);
@@ -133,10 +139,8 @@ impl Prepared {
     }
 
     fn takes_scripted_writes(&self) -> bool {
-        let system = &self.built.system;
         ["register", "read-write"].contains(&&*self.scenario.workload)
-            && system.client.is_none()
-            && system.keys() == Keys::Text
+            && self.built.system.keys() == Keys::Text
     }
 
     /// The scenario of a case's script, with the heuristics and options that the case needs.
@@ -168,87 +172,12 @@ impl Prepared {
         fixed
     }
 
-    /// The ids of the situations that a search may take. `given` has the keys that the user set.
-    pub fn open_situations(&self, given: &[&str]) -> Vec<String> {
-        let (scenario, system) = (&self.scenario, &self.built.system);
-
-        // A situation replaces the schedule of random faults, so nothing may rely on that.
-        let has_open_schedule = nemesis::are_all(&scenario.faults)
-            && !is_scripted(scenario)
-            && self.is_open(&["fault_interval", "fault_duration"], given)
-            && !self.promises_quiet_times()
-            && scenario.min_ok_fraction.is_none();
-
-        let has_followers = self.members(scenario.nodes).len() > 2
-            && system.family().failures != Failures::Byzantine;
-
-        let is_wanted = self.heuristics.has(Heuristic::Situations);
-        if !(is_wanted && has_open_schedule && self.knows_leader() && has_followers) {
-            return Vec::new();
-        }
-        let open = CASES.iter().filter(|case| self.may_change(case, given) && self.tolerates(case));
-        open.map(|case| case.id.to_owned()).collect()
-    }
-
-    /// Whether the settings that a case changes are open.
-    fn may_change(&self, case: &Case, given: &[&str]) -> bool {
-        let keys: &[&str] = if case.is_staged() {
-            &["clients", "keys", "rate", "op_timeout", "time_limit", "min_ok"]
-        } else if case.needs.contains(&Need::HighRate) {
-            &["rate", "time_limit", "min_ok"]
-        } else if case.needs.contains(&Need::LargeValues) {
-            &["keys", "rate", "min_ok"]
-        } else {
-            &[]
-        };
-        self.is_open(keys, given) && case.nodes().is_none_or(|it| self.may_have_nodes(it, given))
-    }
-
-    fn may_have_nodes(&self, count: u32, given: &[&str]) -> bool {
-        let system = &self.built.system;
-        if count == self.scenario.nodes {
-            return true;
-        }
-        if fixes_size(given) || system.client.is_some() || !system.roles.is_empty() {
-            return false;
-        }
-
-        // Only protocol lockstep makes a large cluster cheap.
-        let is_affordable = count <= 5 || self.backend() == Backend::ProtocolLockstep;
-        let is_unlimited = system.sizes.is_empty() || self.is_built_in();
-        is_affordable
-            && (system.sizes.contains(&count) || is_unlimited && self.is_open(&["nodes"], given))
-    }
-
-    /// Whether the system meets a case's needs, and its scripts have only faults that a random
-    /// run may draw.
-    fn tolerates(&self, case: &Case) -> bool {
-        if self.unmet_need(case).is_some() {
-            return false;
-        }
-
-        // Stages pause all but a few nodes.
-        if case.is_staged() && self.built.system.model.needs_majority {
-            return false;
-        }
-
-        let is_drawn = |kind: &FaultKind| self.draws(|name| name == kind.name);
-        (0..ATTEMPTS).all(|seed| {
-            self.for_scenario(self.variation(case, seed)).is_ok_and(|run| {
-                let has_drawn_kinds = run.faults.script.iter().all(|(_, kind)| is_drawn(kind));
-                has_drawn_kinds
-                    && run.outside_model().is_empty()
-                    && run.unsupported_triggers().is_empty()
-            })
-        })
-    }
-
     /// What a variation of the case lacks. Only a staged one needs events, since nobody confirms
     /// that it was reached.
-    fn unmet_need(&self, case: &Case) -> Option<String> {
+    pub(super) fn unmet_need(&self, case: &Case) -> Option<String> {
         let is_raft = *self.built.system.family() == raft::FAMILY;
         if case.is_staged() && !(is_raft && self.takes_scripted_writes()) {
-            return Some("a Raft whose nodes serve the workload `register` themselves".to_owned());
+            return Some("a Raft with the workload `register`, and text as keys".to_owned());
         }
 
         let members = self.members(case.nodes().unwrap_or(self.scenario.nodes)).len();
@@ -262,7 +191,7 @@ impl Prepared {
     }
 
     /// The nodes of a cluster of this size that faults may hit.
-    fn members(&self, count: u32) -> Vec<NodeId> {
+    pub(super) fn members(&self, count: u32) -> Vec<NodeId> {
         let mut nodes = self.built.system.nodes(count);
         nodes.truncate(nodes.len() - self.built.system.spared(&nodes));
         nodes
@@ -287,17 +216,6 @@ impl Prepared {
         }
     }
 
-    /// Whether the records of a seed's run show that its variation reached a case.
-    pub(crate) fn has_reached(&self, case: &Case, run: &RunDir, seed: u64) -> bool {
-        let mut nodes = self.members(case.nodes().unwrap_or(self.scenario.nodes));
-        if case.is_staged() {
-            script::draw_parts(&mut nodes, seed);
-        }
-
-        let record = Record::read(run, &nodes, None, &self.built.system.promises);
-        record.is_ok_and(|record| (case.reached)(&record).is_ok())
-    }
-
     /// The variation of a case that this seed draws.
     pub(super) fn variation(&self, case: &Case, seed: u64) -> Settings {
         let mut base = Settings {
@@ -306,9 +224,8 @@ impl Prepared {
             options: self.fixed_options(),
             ..self.scenario.clone()
         };
-        forget_markers(&mut base);
-        if self.heuristics.has(Heuristic::LongRecovery) {
-            pace::allow_state_transfer(&mut base);
+        if Open::take(&mut base.heuristics).long_recovery {
+            profile::allow_state_transfer(&mut base);
         }
 
         // Unlike the suite, a search keeps to the values that the system file lists.
@@ -338,10 +255,39 @@ impl Prepared {
             }
         };
 
+        let crash = self.random_crash(&run, seed);
+        run.fault.extend(crash);
+
         // Scripted operations would otherwise keep the options at their defaults. A lease may
         // outlast a pause by design.
         run.options = self.built.options.settle(&run.options, seed, Draws::NoTrustInClocks);
         run
+    }
+
+    /// A kill in the midst of a node's writes, at one step of a script. No script aims at those, and
+    /// random faults alone seldom reach its situation.
+    fn random_crash(&self, script: &Settings, seed: u64) -> Option<ScriptedFault> {
+        let mut draw = Stream::new(seed, "crash").at(0);
+        let is_tolerated = self.built.system.model.durable && self.draws(|it| it == "kill-one");
+        if !(is_tolerated && self.can_halt() && draw.chance(CRASH_SHARE)) {
+            return None;
+        }
+
+        // A step begins or ends a fault, which makes the nodes write.
+        let ends = script.fault.iter().map(|it| it.at.0 + it.lasts.unwrap_or_default().0);
+        let steps = script.fault.iter().map(|it| it.at.0).chain(ends);
+        let steps = Vec::from_iter(steps.filter(|it| *it < script.time_limit.0));
+        Some(ScriptedFault {
+            id: Some(CRASH_ID),
+            kind: "kill-one".to_owned(),
+            at: Span(*draw.pick(&steps)?),
+            lasts: Some(Span(self.election_timeout() / 2)),
+            targets: vec![draw.pick(&self.members(script.nodes))?.clone()],
+            params: [("halt_after".to_owned(), json!(draw.range(CRASH_AFTER)))]
+                .into_iter()
+                .collect(),
+            ..ScriptedFault::default()
+        })
     }
 }
 

@@ -7,9 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::{Mutex, mpsc};
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
+
+/// The interrupts of a run, which also end its repetitions. Dropping the last copy closes the channel.
+pub(super) type Interrupts = Arc<Mutex<mpsc::Receiver<()>>>;
 
 /// The timer of one run.
 pub(super) struct WallLimit {
@@ -20,14 +23,12 @@ pub(super) struct WallLimit {
 impl WallLimit {
     /// Starts the timer, which requires a Tokio runtime. The returned channel receives a message
     /// when the timer expires, and forwards the messages of `interrupts`.
-    pub fn start(
-        limit: Duration,
-        mut interrupts: mpsc::Receiver<()>,
-    ) -> (WallLimit, mpsc::Receiver<()>) {
+    pub fn start(limit: Duration, interrupts: Interrupts) -> (WallLimit, mpsc::Receiver<()>) {
         let (sender, receiver) = mpsc::channel(1);
         let is_reached = Arc::<AtomicBool>::default();
         let reached = Arc::clone(&is_reached);
         let task = tokio::spawn(async move {
+            let mut interrupts = interrupts.lock().await;
             tokio::select! {
                 biased;
                 Some(()) = interrupts.recv() => {}
@@ -42,7 +43,7 @@ impl WallLimit {
         (WallLimit { is_reached, task }, receiver)
     }
 
-    /// Stops the timer and closes the channel of interrupts. Returns whether the limit had expired.
+    /// Stops the timer. Returns whether the limit had expired.
     pub async fn end(mut self) -> bool {
         self.task.abort();
         let _ = (&mut self.task).await;
@@ -65,12 +66,12 @@ mod tests {
     #[tokio::test]
     async fn a_run_hears_of_the_limit_and_of_the_user() {
         let (_user, interrupts) = mpsc::channel(1);
-        let (limit, mut heard) = WallLimit::start(Duration::ZERO, interrupts);
+        let (limit, mut heard) = WallLimit::start(Duration::ZERO, Arc::new(interrupts.into()));
         assert_eq!(heard.recv().await, Some(()));
         assert!(limit.end().await);
 
         let (user, interrupts) = mpsc::channel(1);
-        let (limit, mut heard) = WallLimit::start(NEVER, interrupts);
+        let (limit, mut heard) = WallLimit::start(NEVER, Arc::new(interrupts.into()));
         user.send(()).await.unwrap();
         assert_eq!(heard.recv().await, Some(()));
         assert!(!limit.end().await);
@@ -79,7 +80,7 @@ mod tests {
     #[tokio::test]
     async fn an_interrupt_after_the_limit_is_still_one_of_the_run() {
         let (user, interrupts) = mpsc::channel(1);
-        let (limit, mut heard) = WallLimit::start(Duration::ZERO, interrupts);
+        let (limit, mut heard) = WallLimit::start(Duration::ZERO, Arc::new(interrupts.into()));
         assert_eq!(heard.recv().await, Some(()));
         for _ in 0..3 {
             user.send(()).await.unwrap();
@@ -91,7 +92,7 @@ mod tests {
     #[tokio::test]
     async fn nobody_listens_once_the_run_is_over() {
         let (user, interrupts) = mpsc::channel(1);
-        let (limit, _heard) = WallLimit::start(NEVER, interrupts);
+        let (limit, _heard) = WallLimit::start(NEVER, Arc::new(interrupts.into()));
         assert!(!limit.end().await);
         assert!(user.is_closed());
     }

@@ -25,7 +25,7 @@ use workloads::random::Stream;
 use super::executor::frontend::{Frontend, usage};
 use super::executor::interrupts::Interrupts;
 use super::executor::launcher::Launcher;
-use super::guide::{self, Search};
+use super::guide::{Request, Search, SearchPlan};
 use super::soak::plan::Shard;
 
 use crate::run::Prepared;
@@ -113,8 +113,7 @@ struct PlannedTrial {
 struct Case<'a> {
     bug: &'a Bug,
     arm: &'a Arm,
-    search: Search,
-    situations: Vec<String>,
+    plan: SearchPlan,
     prepared: Prepared,
     /// The index of the first case with the same scenario and arm. Such cases share their trials.
     first: usize,
@@ -212,17 +211,11 @@ impl Score<'_> {
                 prepared = prepared.for_scenario(scenario.clone())?;
             }
 
-            let search = arm.search.unwrap_or_else(|| Search::default_for(&prepared));
-            if search == Search::Guided {
-                scenario = guide::guided(&scenario, &guide::switched_off());
-                prepared = prepared.for_scenario(scenario.clone())?;
-            }
-            if let Some(need) = search.obstacle(&prepared) {
-                let name = search.name();
-                Err(named(&format!("--search {name} needs {need}; use --search random")))?;
-            }
+            let request = Request { search: arm.search, given: &bug.given, ..Request::default() };
+            let plan = SearchPlan::new(&prepared, request);
+            let plan = plan.map_err(|why| named(&format!("{why}; use --search random")))?;
 
-            scenario = guide::with_profile(scenario, &search.profile(&prepared, &bug.given));
+            scenario = plan.apply(&scenario);
             let prepared = prepared.for_scenario(scenario.clone())?;
             let version = versions
                 .entry((scenario.system.clone(), scenario.binary.clone()))
@@ -245,7 +238,7 @@ impl Score<'_> {
                 let all = (
                     bug,
                     &scenario,
-                    arm.name_as(search.name()),
+                    arm.name_as(plan.search.name()),
                     first_seed,
                     (self.limit, self.jobs),
                     &*version,
@@ -255,15 +248,8 @@ impl Score<'_> {
                 PlannedTrial { key: format!("{:.24}", digest.to_hex().as_str()), first_seed }
             };
 
-            cases.push(Case {
-                bug,
-                arm,
-                search,
-                situations: Search::situations(arm.search, &prepared, &bug.given),
-                prepared,
-                first,
-                trials: (0..self.tries).map(trial).collect(),
-            });
+            let trials = (0..self.tries).map(trial).collect();
+            cases.push(Case { bug, arm, plan, prepared, first, trials });
         }
 
         Ok(cases)
@@ -276,13 +262,11 @@ impl Score<'_> {
         attempt: usize,
         running: &Path,
     ) -> anyhow::Result<Option<Vec<Outcome>>> {
-        let Case { bug, search, situations, prepared, trials, .. } = cases[0];
+        let Case { bug, plan, prepared, trials, .. } = cases[0];
         let (bugs, first_seed) =
             (&Vec::from_iter(cases.iter().map(|it| it.bug)), trials[attempt].first_seed);
         let jobs = if prepared.backend().is_deterministic() { self.jobs } else { 1 };
-        let (scenario, search) = (prepared.scenario(), *search);
-        let trial =
-            Trial { bugs, scenario, search, situations, first_seed, limit: self.limit, jobs };
+        let trial = Trial { bugs, prepared, plan, first_seed, limit: self.limit, jobs };
 
         let should_stop = || self.interrupts.was_signalled();
         let launcher = Launcher {

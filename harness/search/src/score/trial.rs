@@ -5,16 +5,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use cluster::host::cpu_meter::CpuMeter;
-use results::{Overall, Settings, exit_code};
+use results::{Overall, exit_code};
 use serde::{Deserialize, Serialize};
 
 use super::list::Bug;
 use crate::executor::launcher::Launcher;
 use crate::executor::{self, Strategy};
-use crate::guide::signals::Reached;
-use crate::guide::{self, Corpus, Guide, Origin, Proposal, Search};
-use crate::run::{Finished, RunResult};
-use crate::situations;
+use crate::guide::{Allowance, Chooser, Lesson, Origin, SearchPlan, Turn};
+use crate::run::{Finished, Prepared, RunResult};
 
 /// A trial is abandoned after this many consecutive runs that test nothing.
 const BROKEN_RUNS_MAX: usize = 3;
@@ -47,10 +45,9 @@ pub struct Broken {
 
 pub(super) struct Trial<'a> {
     pub bugs: &'a [&'a Bug],
-    /// The scenario, with the heuristics of the search.
-    pub scenario: &'a Settings,
-    pub search: Search,
-    pub situations: &'a [String],
+    /// Its scenario has the heuristics of the search.
+    pub prepared: &'a Prepared,
+    pub plan: &'a SearchPlan,
     pub first_seed: u64,
     pub limit: Duration,
     pub jobs: usize,
@@ -58,15 +55,18 @@ pub(super) struct Trial<'a> {
 
 /// The result of a proposed run.
 struct Ran {
-    proposal: Proposal,
+    origin: Origin,
     /// `None` if it could not start.
     finished: Option<Finished>,
-    reached: Option<Reached>,
+    lesson: Lesson,
 }
 
 struct Searching<'a> {
     trial: &'a Trial<'a>,
-    guide: Option<Guide>,
+    chooser: Chooser,
+    allowance: Allowance,
+    /// The CPU time when the latest run ended.
+    observed: Duration,
     is_over: &'a AtomicBool,
     is_cancelled: &'a (dyn Fn() -> bool + Sync),
     started: u64,
@@ -83,8 +83,9 @@ impl Trial<'_> {
         let is_over = AtomicBool::new(false);
         let mut search = Searching {
             trial: self,
-            guide: (self.search != Search::Random)
-                .then(|| Guide::new(self.search, self.scenario, Corpus::default())),
+            chooser: Chooser::new(self.plan),
+            allowance: Allowance::default(),
+            observed: Duration::ZERO,
             is_over: &is_over,
             is_cancelled: launcher.should_stop,
             started: 0,
@@ -94,14 +95,10 @@ impl Trial<'_> {
         };
         let should_stop = || is_over.load(Ordering::Relaxed) || (launcher.should_stop)();
         let own = Launcher { should_stop: &should_stop, ..launcher };
-        executor::execute(&mut search, self.jobs, |proposal: Proposal| {
-            let finished = own.run(&proposal.origin.of(self.scenario));
-            let is_steered = proposal.origin.situation.is_some();
-            let reached = finished
-                .as_ref()
-                .filter(|_| !is_steered)
-                .and_then(|it| guide::reached(it, launcher.prepared));
-            Ran { proposal, finished, reached }
+        executor::execute(&mut search, self.jobs, |origin: Origin| {
+            let finished = own.run(&origin.of(self.prepared.scenario()));
+            let lesson = finished.as_ref().map(|it| Lesson::of(it, &origin, self.prepared));
+            Ran { origin, finished, lesson: lesson.unwrap_or_default() }
         });
         if search.broken.len() >= BROKEN_RUNS_MAX || search.finds[0].outcome.runs == 0 {
             search.broken.pop().map_or(Ok(()), Err)?;
@@ -117,7 +114,7 @@ impl Searching<'_> {
         self.is_over.store(true, Ordering::Relaxed);
     }
 
-    fn count(&mut self, proposal: &Proposal, finished: &Finished) {
+    fn count(&mut self, origin: &Origin, finished: &Finished) {
         let verdict = match &finished.result {
             RunResult::Judged(verdict) => verdict,
             RunResult::NeverServed(why) | RunResult::Unsupported(why) => {
@@ -140,7 +137,7 @@ impl Searching<'_> {
             outcome.runs += 1;
             outcome.undecided += u64::from(verdict.verdict == Overall::Unknown);
             if !checks.is_empty() && cpu <= self.trial.limit {
-                (outcome.checks, outcome.origin) = (checks, Some(proposal.origin.clone()));
+                (outcome.checks, outcome.origin) = (checks, Some(origin.clone()));
                 (outcome.cpu_s, *run) =
                     (cpu.as_secs_f64(), Some(finished.run_dir.path().to_owned()));
             }
@@ -153,32 +150,39 @@ impl Searching<'_> {
 }
 
 impl Strategy for Searching<'_> {
-    type Job = Proposal;
+    type Job = Origin;
     type Output = Ran;
 
-    fn next(&mut self) -> Option<Proposal> {
+    fn next(&mut self) -> Option<Origin> {
         self.tick();
         if self.is_over.load(Ordering::Relaxed) || (self.is_cancelled)() {
             return None;
         }
-        let seed = self.trial.first_seed.wrapping_add(self.started);
-        let situation = situations::of_run(self.trial.situations, self.started, seed);
+        let origin = self.chooser.choose(&Turn {
+            prepared: self.trial.prepared,
+            seed: self.trial.first_seed.wrapping_add(self.started),
+            index: self.started,
+            index_in_shard: self.started,
+            has_room_for_cases: self.allowance.has_room(Some(self.trial.limit), None),
+        });
         self.started += 1;
-
-        if situation.is_some() {
-            return Some(Origin { situation, ..Origin::fresh(seed) }.into());
-        }
-        Some(self.guide.as_mut().map_or_else(|| Origin::fresh(seed).into(), |it| it.propose(seed)))
+        self.allowance.begin(origin.situation.is_some());
+        Some(origin)
     }
 
-    fn observe(&mut self, Ran { proposal, finished, reached }: Self::Output) {
+    fn observe(&mut self, Ran { origin, finished, lesson }: Self::Output) {
+        let before = std::mem::replace(&mut self.observed, self.cpu.elapsed());
+        self.allowance.end(origin.situation.is_some(), self.observed.saturating_sub(before));
+
         let Some(finished) = finished else {
             let why = "a run could not start".into();
             return self.broken.push(Broken { exit_code: exit_code::HARNESS_FAILURE, why });
         };
         if !self.is_over.load(Ordering::Relaxed) && !(self.is_cancelled)() {
-            self.guide.iter_mut().for_each(|it| _ = it.learn(&proposal, reached.as_ref()));
-            self.count(&proposal, &finished);
+            self.chooser.learn(&origin, &lesson, self.trial.prepared);
+            if lesson.unserved_size.is_none() {
+                self.count(&origin, &finished);
+            }
         }
         if self.finds.iter().all(|it| it.run.as_deref() != Some(finished.run_dir.path())) {
             let _ = std::fs::remove_dir_all(finished.run_dir.path());

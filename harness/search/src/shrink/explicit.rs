@@ -104,6 +104,7 @@ pub(crate) fn with_faults(run: &RunDir, manifest: &Manifest) -> Result<Settings,
         op,
         keep_roles: keep_roles.filter(|_| *mode != Mode::Lockstep),
         episode: None,
+        case: None,
         ..manifest.scenario.clone()
     })
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use cluster::host::cpu_meter::CpuMeter;
 use cluster::manifest::Manifest;
-use judge::signature::Signature;
+use judge::signature::{RAFT_SUITE, Signature};
 use results::scenario::Mark;
 use results::{PartialSettings, RunDir, RunVerdict, Settings};
 
@@ -158,11 +158,18 @@ pub fn target(path: &Path) -> Result<Target, String> {
             Err(_) => judge::run_dir(&run, judge::Options::default())
                 .map_err(|error| error.to_string())?,
         };
-        let violated = recurrences(&verdict);
+        let mut violated = recurrences(&verdict);
         if violated.is_empty() {
             return Err(format!("run {} violates nothing: there is nothing to shrink", run.id()));
         }
-        let scenario = Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() };
+        violated.retain(|it| !it.is_of(RAFT_SUITE));
+        if violated.is_empty() {
+            let why = "which needs the whole script of its case: use `replay`";
+            return Err(format!("run {} violates only `{RAFT_SUITE}`, {why}", run.id()));
+        }
+
+        let scenario =
+            Settings { seed: Some(manifest.seed), case: None, ..manifest.scenario.clone() };
         return Ok(Target {
             scenario,
             run: Some(RecordedRun { run, manifest, verdict }),
@@ -171,5 +178,7 @@ pub fn target(path: &Path) -> Result<Target, String> {
     }
     let scenario = PartialSettings::read(path).and_then(crate::run::resolve).map_err(text)?;
     let violated = Vec::from_iter(crate::regressions::expected(&scenario, path)?);
+    // A case without its script has yet to be run. One with it is only a script to the passes.
+    let scenario = Settings { case: scenario.case.filter(|it| it.attempt.is_some()), ..scenario };
     Ok(Target { scenario, run: None, violated })
 }

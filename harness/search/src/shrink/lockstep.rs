@@ -333,10 +333,7 @@ fn minimise(job: &Job<'_>, clock: &Clock<'_>, start: Start) -> Reduced {
     begin_phase(if is_traced { clock.limit } else { clock.limit / FIRST_REDUCTION_DIVISOR });
     smallest = reduce(&shrinker, smallest);
 
-    // Another run has other findings than the one that a filter follows. In a product, it may have
-    // another bug with the same signature.
-    let restarts = if is_traced || job.launcher.filter.is_some() { 0 } else { RESTARTS_MAX };
-    for round in 0..restarts {
+    for round in (0..RESTARTS_MAX).filter(|_| may_take_other_runs(job)) {
         if best.is_small() || clock.is_over() {
             break;
         }
@@ -466,6 +463,9 @@ fn start(job: &Job<'_>) -> Result<Option<Start>, String> {
         (&target.run, &check, is_in_real_time)
     {
         let display = (job.display)(check.check(), job.began, job.budget());
+        if let start @ Some(_) = start_from_short_run(job, run, manifest, check, &*display) {
+            return Ok(start);
+        }
         return start_from_run(job, run, manifest, &target.scenario, check, &*display).map(Some);
     }
 
@@ -508,6 +508,38 @@ fn start(job: &Job<'_>) -> Result<Option<Start>, String> {
                 .to_owned(),
         ),
     }
+}
+
+/// Another run has other findings than the one that a filter follows. In a product, it may have
+/// another bug with the same signature.
+fn may_take_other_runs(job: &Job<'_>) -> bool {
+    !job.prepared.backend().is_traced() && job.launcher.filter.is_none()
+}
+
+/// Looks for a short run with the failure of a long one. Each candidate of the long one is slow, and
+/// it takes many.
+fn start_from_short_run(
+    job: &Job<'_>,
+    run: &RunDir,
+    manifest: &Manifest,
+    check: &Signature,
+    show: Show<'_>,
+) -> Option<Start> {
+    let found = check.find(&judge::stored_verdict(run).ok()?)?;
+    let found_at = finding_time(run, manifest, &found);
+    if !may_take_other_runs(job)
+        || found_at.unwrap_or(manifest.scenario.time_limit.0) <= SEARCH_LENGTH
+    {
+        return None;
+    }
+
+    let mut search = SmallRunSearch::of_run(job, run, manifest, check, found_at)?;
+    job.frontend.step("looking for a shorter run with the same failure");
+    let is_over = || job.is_over(job.budget() / 2);
+    let scenario = search.next(job, &is_over, |run, scenario| {
+        Some(start_from_dir(job, run, scenario, check, show).ok()?.scenario)
+    })?;
+    Some(Start { scenario, check: check.clone(), small_runs: Some(search), original: None })
 }
 
 /// Tries to reproduce a real-time run in lockstep by injecting its faults at the recorded times.
@@ -577,7 +609,7 @@ fn start_from_run(
     let found_at = violated.and_then(|found| finding_time(run, manifest, found));
     let subject = violated.map(|found| Subject::of(run, &found.check));
 
-    let own = Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() };
+    let own = Settings { seed: Some(manifest.seed), case: None, ..manifest.scenario.clone() };
     let mut candidates = Vec::from_iter(episodes_until(run, &own, found_at));
     // A script of many episodes would hardly repeat their races, so it is tried only with few faults.
     let has_episodes = own.episodes().len() > SMALL_FAULTS;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use cluster::manifest::Manifest;
 use cluster::system::options::{Options, Values};
-use judge::signature::Signature;
+use judge::signature::{RAFT_SUITE, Signature};
 use judge::{AVAILABILITY, ELECTIONS_MIN, LIVENESS, OP_TIMEOUTS_MIN};
 use protocol::describe::NodeOption;
 use results::scenario::Draws;
@@ -30,6 +30,8 @@ use crate::run::RunResult;
 /// The minimum length of a run, in maximum election timeouts. The cluster has no leader during the
 /// first timeout.
 const TIMEOUTS_MIN: u32 = 4;
+/// The longest run of the search is this multiple of the shortest.
+const LONGEST_FACTOR: u32 = 4;
 /// Seeds that [`pin`] tests per call.
 const PIN_SEEDS: u64 = 40;
 /// Seeds that [`unpin`] tests.
@@ -58,7 +60,8 @@ pub fn first_failing_seed(
         let finished = launcher.run(&reseeded(scenario, Some(seed)))?;
         let violated = match &finished.result {
             RunResult::Judged(verdict) if check.is_none_or(|it| it.find(verdict).is_some()) => {
-                recurrences(verdict)
+                // The expectation of a case needs its whole script.
+                recurrences(verdict).into_iter().filter(|it| !it.is_of(RAFT_SUITE)).collect()
             }
             _ => Vec::new(),
         };
@@ -190,8 +193,8 @@ impl SmallRunSearch {
     }
 }
 
-/// The templates of the search: pinned scenarios without a seed, in increasing size up to the size
-/// of `failed`. They draw their faults from `kinds`.
+/// The templates of the search: pinned scenarios without a seed, in increasing size up to that of
+/// `failed`, but short. They draw their faults from `kinds`.
 fn templates(
     failed: &Settings,
     check: &Signature,
@@ -199,7 +202,7 @@ fn templates(
     options: &Options,
 ) -> Vec<Settings> {
     let shortest = Duration::from_millis(failed.timing.election_timeout_ms_max) * TIMEOUTS_MIN;
-    let longest = failed.time_limit.0;
+    let longest = failed.time_limit.0.min(shortest * LONGEST_FACTOR);
     let base = Settings {
         seed: None,
         draws: Draws::ByTime,

@@ -8,6 +8,7 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+pub use cluster::manifest::CaseOutcome as Outcome;
 use protocol::NodeId;
 use protocol::trace::{Entry, Head, TraceEvent, TraceKind};
 use results::fault_group::Group;
@@ -30,17 +31,6 @@ pub type Reached = Result<Situation, &'static str>;
 pub struct Situation {
     pub evidence: String,
     pub outcome: Outcome,
-}
-
-/// The result of the expectations that the ordinary checks do not cover.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    /// The implementation's design avoids the decisive step, or it promises nothing about it.
-    Avoided,
-    Held,
-    Violated,
-    /// A failure of liveness, which may be chance if only one run shows it.
-    Stalled,
 }
 
 pub fn reached(evidence: String) -> Reached {
@@ -70,12 +60,12 @@ pub fn require(holds: bool, otherwise: &'static str) -> Result<(), &'static str>
 }
 
 /// The first `Script::expect` whose nodes elected no leader, or left one behind.
-pub fn stall(record: &Record, patience: Duration) -> Option<Situation> {
+pub fn stall(record: &Record, patience: Duration) -> Option<String> {
     let periods = (EXPECTATIONS..).map_while(|id| Some((id, record.period(id)?)));
     let mut expired =
         periods.filter(|(_, it)| u128::from(it.end().abs_diff(*it.start())) >= patience.as_nanos());
 
-    let evidence = expired.find_map(|(id, period)| {
+    expired.find_map(|(id, period)| {
         let stage = record.faults.iter().find(|it| it.id == u64::from(id))?;
         let nodes = Vec::from_iter(ALL.into_iter().filter(|it| !is_isolated(record, stage, record.id(*it))));
         let names = Vec::from_iter(nodes.iter().map(|it| record.id(*it).as_str())).join(", ");
@@ -91,8 +81,7 @@ pub fn stall(record: &Record, patience: Duration) -> Option<Situation> {
         let lacks = |it: View| it.snapshot < *index && it.log.get(index) != Some(term);
         let behind = record.id(nodes.into_iter().find(|it| lacks(record.at(*it, until)))?);
         Some(format!("{names} were connected for {patience:?}, and {behind} still lacks the committed entry {index}"))
-    })?;
-    Some(Situation { evidence, outcome: Outcome::Stalled })
+    })
 }
 
 /// Whether a partition cuts all links to a node.

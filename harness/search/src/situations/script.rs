@@ -85,11 +85,6 @@ fn pairs(nodes: &[Node]) -> impl Iterator<Item = (Node, Node)> {
     nodes.iter().flat_map(move |&a| nodes.iter().map(move |&b| (a, b))).filter(|(a, b)| a != b)
 }
 
-/// Orders the nodes by the parts that they play in a seed's variation.
-pub(crate) fn draw_parts(nodes: &mut [NodeId], seed: u64) {
-    Stream::new(seed, "parts").at(0).shuffle(nodes);
-}
-
 /// A scenario under construction.
 pub struct Script {
     nodes: Vec<NodeId>,
@@ -125,7 +120,7 @@ impl Script {
 
     /// Lets the seed choose which node plays which part, and how long each stage lasts.
     pub fn varied(mut self, seed: u64) -> Script {
-        draw_parts(&mut self.nodes, seed);
+        Stream::new(seed, "parts").at(0).shuffle(&mut self.nodes);
         Script { stretches: Some(Stream::new(seed, "stages")), ..self }
     }
 

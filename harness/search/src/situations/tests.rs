@@ -68,17 +68,3 @@ fn disruption_is_a_violation_only_after_repeated_elections_despite_pre_vote() {
         assert_eq!(disruptive_rejoin(&record).unwrap().outcome == Outcome::Violated, expected);
     }
 }
-
-#[test]
-fn a_search_takes_each_offered_situation_and_mostly_none() {
-    let all = Vec::from_iter(CASES.iter().map(|case| case.id.to_owned()));
-    let loaded = CASES.iter().filter(|case| !case.is_staged()).map(|case| case.id.to_owned());
-
-    for offered in [all, loaded.collect(), Vec::new()] {
-        let taken = Vec::from_iter((0..4_000).filter_map(|run| super::of_run(&offered, run, run)));
-        assert!(taken.len() < 600, "{}", taken.len());
-        assert!(offered.iter().all(|id| taken.contains(id)));
-        assert!(taken.iter().all(|id| offered.contains(id)));
-        assert!(taken.first().is_none_or(|id| id == "deposed-leader"));
-    }
-}

@@ -89,9 +89,10 @@ impl Criteria {
         if self.undecided_max > 0.0 { tally.ineffective_runs() } else { 0 }
     }
 
-    /// The number of vacuous forks, episodes and situations that are exempt from `--max-undecided`.
+    /// The number of vacuous episodes and cases that are exempt from `--max-undecided`.
     pub(crate) fn searched_runs(tally: &Tally) -> u64 {
         tally.vacuous_branches.min((UNTESTED_MAX * tally.counts.runs as f64) as u64)
+            + tally.missed_cases
     }
 
     /// The number of undecided runs that are exempt from `--max-undecided` because of known failures.
@@ -279,6 +280,24 @@ mod tests {
         assert!(!passes(Some(Origin::fresh(1)), "vacuity", 2));
         assert!(!passes(None, "vacuity", 1));
         assert!(!passes(Some(Origin::fresh(1)), "liveness", 1));
+    }
+
+    #[test]
+    fn a_case_that_is_not_reached_fails_nothing_unless_more_is_undecided() {
+        use crate::soak::testing::record;
+        use results::Overall::{Unknown, Valid};
+
+        let passes = |check: &str| {
+            let mut tally = Tally::new(1, Default::default());
+            tally.add(&record(0, Valid, &[]), "");
+            for run in 1..4 {
+                let mut open = record(run, Unknown, &[]);
+                (open.case_missed, open.undecided) = (Some("no vote".into()), vec![check.into()]);
+                tally.add(&open, "");
+            }
+            DEFAULTS.unmet(&tally, Extent::Whole, Day::of(0)).is_none()
+        };
+        assert_eq!(["vacuity", "availability", "linearizable"].map(passes), [true, true, false]);
     }
 
     #[test]

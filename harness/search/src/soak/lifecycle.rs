@@ -229,7 +229,7 @@ impl Soak {
         }
 
         corpus.extend((!fresh).then_some(out));
-        let guides = Guides::load(store.plan(), &corpus, frontend);
+        let guides = Guides::load(store.plan(), store.tally(), &corpus, frontend);
         let interrupts = Interrupts::listen(runtime, frontend);
         let plan = store.plan();
         let as_planned = |(prepared, cell): (&Prepared, &Cell)| {

@@ -87,7 +87,8 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
     if let Some((other, _)) = plans.iter().find(|(_, other)| !plan.is_same_plan(other)) {
         return Err(format!(
             "{} and {} are not shards of one plan: scenario, run length, --vary, --seed, --runs, \
-             --search, thresholds and the number of shards must be the same, and with --base both builds",
+             --search, thresholds and the number of shards must be the same, and with --base both builds. \
+             If a directory holds several soaks, name its `latest`",
             results::shown(first),
             results::shown(other)
         ));

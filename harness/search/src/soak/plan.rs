@@ -22,8 +22,8 @@ use super::cell::Given;
 use super::schedule::observe::Thresholds;
 use super::store::log::Record;
 use crate::change::functions::Functions;
-use crate::guide::{self, Search};
-use crate::situations;
+use crate::guide::{Search, SearchPlan};
+use crate::run::OpenCases;
 
 /// The start of a caveat that names the settings which have ended a comparison.
 pub(crate) const NOT_COMPARED: &str =
@@ -69,9 +69,14 @@ pub struct Plan {
     /// By cell: the heuristics with which each seed draws settings.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub profiles: BTreeMap<usize, Vec<String>>,
-    /// By cell: the situations that some of its runs take.
+    /// By cell: the cases of the Raft suite that some of its runs vary.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub situations: BTreeMap<usize, Vec<String>>,
+    /// By cell: the cases that it begins with, and why it leaves out each of the others.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub cases: BTreeMap<usize, Vec<String>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub cases_left_out: BTreeMap<usize, BTreeMap<String, String>>,
     /// The heuristics that the guided search omits. They are recorded so that failed seeds keep their
     /// fault schedules if the default changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -262,7 +267,7 @@ pub fn cells(
 }
 
 impl Plan {
-    /// The plan of a soak that could not start.
+    /// A plan without cells, such as that of a soak that could not start.
     pub fn empty(began_unix_ms: u64) -> Plan {
         Plan {
             format: PLAN_FORMAT,
@@ -278,6 +283,8 @@ impl Plan {
             sequences: Vec::new(),
             profiles: BTreeMap::new(),
             situations: BTreeMap::new(),
+            cases: BTreeMap::new(),
+            cases_left_out: BTreeMap::new(),
             heuristics_off: Vec::new(),
             known_bugs: Vec::new(),
             alarms: BTreeSet::new(),
@@ -306,10 +313,36 @@ impl Plan {
         (0..self.cells.len()).map(|cell| self.search_of(cell))
     }
 
-    /// The situation that a run takes, if any. Each shard takes them equally often.
-    pub(crate) fn situation_of(&self, run: u64) -> Option<String> {
-        let index = run / self.cells.len() as u64 / self.shard.of;
-        situations::of_run(self.situations.get(&self.cell_of(run))?, index, self.seed_of(run))
+    /// Stores the search of each cell.
+    #[must_use]
+    pub fn with_searches(mut self, searches: Vec<SearchPlan>) -> Plan {
+        for (cell, SearchPlan { search, heuristics_off, profile, cases }) in (0..).zip(searches) {
+            match search {
+                Search::Guided => self.guided.push(cell),
+                Search::Episodes => self.episodes.push(cell),
+                Search::Sequences => self.sequences.push(cell),
+                Search::Random => {}
+            }
+            self.heuristics_off = heuristics_off;
+
+            let OpenCases { varied, judged, left_out } = cases;
+            self.profiles.extend((!profile.is_empty()).then_some((cell, profile)));
+            self.situations.extend((!varied.is_empty()).then_some((cell, varied)));
+            self.cases.extend((!judged.is_empty()).then_some((cell, judged)));
+            self.cases_left_out.extend((!left_out.is_empty()).then_some((cell, left_out)));
+        }
+        self
+    }
+
+    pub(crate) fn search_plan(&self, cell: usize) -> SearchPlan {
+        let of = |all: &BTreeMap<usize, Vec<String>>| all.get(&cell).cloned().unwrap_or_default();
+        let left_out = self.cases_left_out.get(&cell).cloned().unwrap_or_default();
+        SearchPlan {
+            search: self.search_of(cell),
+            heuristics_off: self.heuristics_off.clone(),
+            profile: of(&self.profiles),
+            cases: OpenCases { varied: of(&self.situations), judged: of(&self.cases), left_out },
+        }
     }
 
     pub(crate) fn draws_pace(&self, cell: usize) -> bool {
@@ -318,12 +351,7 @@ impl Plan {
 
     /// The scenario of a cell's runs, with the heuristics of its search.
     pub fn scenario(&self, cell: usize) -> Settings {
-        let scenario = &self.cells[cell].scenario;
-        let scenario = match self.search_of(cell) {
-            Search::Guided => guide::guided(scenario, &self.heuristics_off),
-            Search::Episodes | Search::Sequences | Search::Random => scenario.clone(),
-        };
-        guide::with_profile(scenario, self.profiles.get(&cell).map_or(&[], Vec::as_slice))
+        self.search_plan(cell).apply(&self.cells[cell].scenario)
     }
 
     pub fn setting(&self) -> Setting {
@@ -379,7 +407,7 @@ impl Plan {
             self.base.as_ref().map(|it| &it.versions) == other.base.as_ref().map(|it| &it.versions);
         let has_same_cells = (&self.cells, &self.profiles) == (&other.cells, &other.profiles);
         let has_same_search = self.searches().eq(other.searches())
-            && self.situations == other.situations
+            && (&self.situations, &self.cases) == (&other.situations, &other.cases)
             && (self.guided.is_empty() || self.heuristics_off == other.heuristics_off);
 
         has_same_runs && has_same_limits && has_same_builds && has_same_cells && has_same_search

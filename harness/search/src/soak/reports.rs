@@ -7,6 +7,7 @@ pub(crate) mod coverage_markdown;
 pub mod junit;
 pub mod markdown;
 pub mod repeat;
+pub mod suite;
 pub mod summary;
 pub(crate) mod table;
 

@@ -2,9 +2,9 @@
 //!
 //! The scheduler chooses runs from these totals, and the summary is computed from them.
 
+pub mod cases;
 mod cell;
 pub(crate) mod contrast;
-pub mod discovery;
 pub(crate) mod groups;
 pub(crate) mod ineffective;
 pub mod pattern;
@@ -46,6 +46,9 @@ use super::tally::suspicions::Suspicions;
 use super::tally::unexamined::Unexamined;
 use crate::files::stored::serde_as_array;
 use crate::guide::Origin;
+
+/// The checks that stay undecided if the script of a case misses its aim, or its cluster is too large.
+const CHECKS_OF_SCRIPTS: [&str; 3] = ["vacuity", judge::AVAILABILITY, judge::signature::START];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct FailureRate {
@@ -95,18 +98,16 @@ pub struct Tally {
     pub suspicions: Option<Suspicions>,
     /// The experiments that could show their failure, by run number.
     pub experiments: BTreeMap<u64, Experiment>,
-    /// The number of new states in each second of Unix time; `None` outside the guided search.
-    pub discoveries: Option<BTreeMap<u64, u64>>,
-    /// Runs that were forks.
-    pub branches: u64,
     /// The runs that took each situation.
     pub situations: BTreeMap<String, u64>,
-    /// Forks, episodes and situations that were undecided only because they were vacuous. The search
+    /// Episodes and variations that were undecided only because they were vacuous. The search
     /// chose their length and their faults, so they do not count against the scenario.
     pub vacuous_branches: u64,
+    /// The runs of cases that only their script left undecided. A case that is not reached fails nothing.
+    pub missed_cases: u64,
     /// `None` if no record has a CPU time.
     pub cpu_ms: Option<u64>,
-    /// The origins of failed forks by run number, which their reruns need.
+    /// The origins of failed steered runs by run number, which their reruns need.
     pub failed_branches: BTreeMap<u64, Origin>,
 }
 
@@ -149,10 +150,9 @@ impl Tally {
             night,
             suspicions: None,
             experiments: BTreeMap::new(),
-            discoveries: None,
-            branches: 0,
             situations: BTreeMap::new(),
             vacuous_branches: 0,
+            missed_cases: 0,
             cpu_ms: None,
             failed_branches: BTreeMap::new(),
         }
@@ -169,8 +169,6 @@ impl Tally {
 
     pub fn add(&mut self, record: &Record, cell_name: &str) {
         self.counts.add(record.verdict);
-        self.branches +=
-            u64::from(record.origin.as_ref().is_some_and(|it| !it.branches.is_empty()));
         if let Some(id) = record.origin.as_ref().and_then(|it| it.situation.clone()) {
             *self.situations.entry(id).or_default() += 1;
         }
@@ -178,14 +176,6 @@ impl Tally {
         self.ok = self.ok.saturating_add(record.ok);
         if let Some(ok) = record.ok_under_faults {
             self.ok_under_faults = Some(self.ok_under_faults.unwrap_or(0).saturating_add(ok));
-        }
-
-        if let Some(new) = record.new_states {
-            let discoveries = self.discoveries.get_or_insert_default();
-            if new > 0 {
-                let sum = discoveries.entry(record.ended_unix_ms / 1_000).or_default();
-                *sum = sum.saturating_add(new);
-            }
         }
 
         if let Some((suspicions, base)) = self.suspicions.as_mut().zip(record.base.clone()) {
@@ -205,6 +195,7 @@ impl Tally {
             }
             cell.add_faults(record);
             cell.refusals.add(record);
+            cell.cases.add(record);
             if let Some(Work { syscalls, has_episodes }) = record.work {
                 cell.work_limit[usize::from(has_episodes)].add(syscalls);
             }
@@ -245,8 +236,14 @@ impl Tally {
                 }
             }
             Overall::Unknown => {
-                self.vacuous_branches +=
-                    u64::from(record.origin.is_some() && record.undecided == ["vacuity"]);
+                let is_of_script = |check: &String| CHECKS_OF_SCRIPTS.contains(&check.as_str());
+                let is_harmless =
+                    record.suspicions.is_empty() && record.undecided.iter().all(is_of_script);
+                if record.case_missed.is_some() && is_harmless {
+                    self.missed_cases += 1;
+                } else if record.origin.is_some() && record.undecided == ["vacuity"] {
+                    self.vacuous_branches += 1;
+                }
                 add_to(&mut self.undecided, Undecided::of(record), record);
                 self.add_suspicions(record, cell_name);
             }

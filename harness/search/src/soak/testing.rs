@@ -32,7 +32,7 @@ pub fn record(run: u64, verdict: Overall, violated: &[&str]) -> Record {
         refused: BTreeSet::new(),
         hang: None,
         suspicions: Vec::new(),
-        new_states: None,
+        case_missed: None,
         is_starved: false,
         base: None,
         cpu_ms: None,

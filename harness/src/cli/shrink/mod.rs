@@ -134,7 +134,8 @@ fn shrink(
     let mut target = target(&extracted).map_err(usage)?;
     if let Some(RecordedRun { run, manifest, .. }) = &mut target.run {
         manifest.scenario = locate(run, manifest, system, &overrides, &Terminal)?;
-        target.scenario = Settings { seed: Some(manifest.seed), ..manifest.scenario.clone() };
+        target.scenario =
+            Settings { seed: Some(manifest.seed), case: None, ..manifest.scenario.clone() };
     } else if overrides.trust_embedded {
         return Err(usage("--trust-embedded needs a run directory").into());
     } else {

@@ -234,14 +234,11 @@ fn result(summary: &Summary, folder: &Path) -> Page {
     if let Some(sequences) = &summary.sequences {
         page.item(0, (BOLD, "sequences"), TEXT_AT, &sequences.headline());
     }
-    if let Some(headline) = search::situations::headline(&summary.situations) {
-        page.item(0, (BOLD, "situations"), TEXT_AT, &headline);
+    if let Some(headline) = summary.suite_headline() {
+        page.item(0, (BOLD, "Raft suite"), TEXT_AT, &headline);
     }
     if let Some(episodes) = &summary.episodes {
         page.item(0, (BOLD, "episodes"), TEXT_AT, &plain(&episodes.headline()));
-    }
-    if let Some(discovery) = &summary.discovery {
-        page.item(0, (BOLD, "guided"), TEXT_AT, &discovery.headline());
     }
 
     if let Some(cpu_ms) = summary.cpu_ms {
@@ -333,7 +330,7 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
         page.item(0, (BOLD, "shrink"), TEXT_AT, &shrink_result.problem);
     }
     if let Some(kept) = &group.kept
-        && !group.is_threshold()
+        && group.can_be_shrunk()
     {
         page.item(0, (BOLD, "next"), TEXT_AT, "Shrink it with a larger budget:");
         let kept = shown(folder.join(kept));

@@ -60,7 +60,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let mut summary =
         located(Summary::new(&plan, &tally, State::Merged, now, criteria), &arguments.out);
     if !(plan.episodes.is_empty() && plan.sequences.is_empty()) {
-        summary = Guides::load(&plan, &arguments.soaks, &Terminal).describe(summary);
+        summary = Guides::load(&plan, &tally, &arguments.soaks, &Terminal).describe(summary);
     }
     if let Some(text) = missing {
         summary = summary.ended_by(&Problem { exit_code: exit_code::UNKNOWN, text });

@@ -13,11 +13,11 @@ use judge::triage::known::Known;
 use results::scenario::Mode;
 use results::{PartialSettings, Span, units};
 use search::executor::frontend::usage;
-use search::guide::{self, Search};
-use search::run::{Prepared, resolve, resolve_for_search};
+use search::guide::{Request, Search, SearchPlan};
+use search::run::{resolve, resolve_for_search};
 use search::soak::criteria::Criteria;
 use search::soak::lifecycle::{Soak, alarms, bases, known_bugs, own_checks, systems};
-use search::soak::plan::{self, PLAN_FORMAT, Plan, Shard, Variation};
+use search::soak::plan::{self, Plan, Shard, Variation};
 use search::soak::reports;
 use search::soak::reports::summary::{State, Summary};
 use search::soak::schedule::observe::Thresholds;
@@ -65,7 +65,7 @@ pub struct Arguments {
     /// episodes with --corpus, else random].
     #[arg(long, value_enum, help_heading = "Soak", hide_short_help = true)]
     search: Option<Search>,
-    /// Also continue from the corpora of the soaks below this directory, such as other shards'.
+    /// Also continue from the targeted tests of the soaks below this directory, such as other shards'.
     #[arg(long, value_name = "DIR", help_heading = "Soak", hide_short_help = true)]
     corpus: Vec<PathBuf>,
     /// Also compare with the soaks below this directory, and retry their failures.
@@ -262,39 +262,33 @@ fn prepare(arguments: &Arguments, known: Known) -> Result<Soak, String> {
 
     let varied = arguments.vary.iter().map(|it| it.key.as_str());
     let given = Vec::from_iter(scenario.keys().into_iter().chain(varied));
-    let searches = searches(arguments, &prepared, limits)?;
-    let cells_of = |search| (0..searches.len()).filter(|cell| searches[*cell] == search).collect();
-    let profiles = searches.iter().zip(&prepared).map(|(search, it)| search.profile(it, &given));
-    let situations = prepared.iter().map(|it| Search::situations(arguments.search, it, &given));
-    let has_thresholds = limits.names().next().is_some();
-    let is_used = |(_, names): &(usize, Vec<String>)| !names.is_empty() && !has_thresholds;
+    let request = Request {
+        search: arguments.search,
+        given: &given,
+        has_corpus: !arguments.corpus.is_empty(),
+        has_thresholds: limits.names().next().is_some(),
+    };
+    let searches = prepared.iter().map(|it| SearchPlan::new(it, request));
+    let searches = searches.collect::<Result<_, _>>()?;
 
     let requested = Plan {
-        format: PLAN_FORMAT,
-        schedule: cluster::host::release::SCHEDULE,
         first_seed: first_seed.unwrap_or_else(machine::fresh_seed),
         is_seed_given: first_seed.is_some(),
         runs: arguments.runs,
         length: arguments.length,
         shard: arguments.shard.unwrap_or(Shard::WHOLE),
         limits,
-        guided: cells_of(Search::Guided),
-        episodes: cells_of(Search::Episodes),
-        sequences: cells_of(Search::Sequences),
-        profiles: profiles.enumerate().filter(is_used).collect(),
-        situations: situations.enumerate().filter(is_used).collect(),
         // The base shows which bugs are open, and an entry could hide a regression.
         known_bugs: if base.is_some() { Vec::new() } else { known_bugs(&cells, &prepared) },
         base,
         alarms: alarms(&prepared),
         is_search_given: arguments.search.is_some(),
-        heuristics_off: guide::switched_off(),
-        began_unix_ms: machine::unix_ns() / 1_000_000,
         cells,
+        ..Plan::empty(machine::unix_ns() / 1_000_000)
     };
 
     Ok(Soak {
-        requested,
+        requested: requested.with_searches(searches),
         prepared,
         bases: bases.unwrap_or_default(),
         known,
@@ -308,25 +302,4 @@ fn prepare(arguments: &Arguments, known: Known) -> Result<Soak, String> {
         jobs: arguments.jobs,
         shrink: arguments.shrink,
     })
-}
-
-/// The search of each cell.
-fn searches(
-    arguments: &Arguments,
-    prepared: &[Prepared],
-    limits: Thresholds,
-) -> Result<Vec<Search>, String> {
-    // The faults that a search adds lengthen outages, which would distort the thresholds.
-    let thresholds = limits.names().next().map(|_| "a soak without performance thresholds");
-    let default =
-        if arguments.corpus.is_empty() { Search::default_for } else { Search::with_corpus_for };
-    let of_cell = |prepared| match arguments.search {
-        None if thresholds.is_none() => Ok(default(prepared)),
-        None | Some(Search::Random) => Ok(Search::Random),
-        Some(search) => match search.obstacle(prepared).or(thresholds) {
-            Some(need) => Err(format!("--search {} needs {need}", search.name())),
-            None => Ok(search),
-        },
-    };
-    prepared.iter().map(of_cell).collect()
 }

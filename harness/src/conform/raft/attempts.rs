@@ -1,25 +1,21 @@
 //! Decides one case of the Raft suite from several runs.
 //!
 //! A script may miss its situation, so a case passes only if a valid run has reached it. It fails
-//! with the first violation, or if a lack of progress recurs. No later run outweighs an undecided
-//! one, and only repetitions that all make progress excuse a stall.
+//! with the first violation. No later run outweighs an undecided one.
 
+use std::path::PathBuf;
+
+use cluster::manifest::{CaseOutcome, CaseResult};
 use cluster::system::options::Values;
 use judge::signature::{RAFT_SUITE, Signature};
-use judge::triage::finding::StoredFinding;
 use results::{CheckVerdict, Overall, RunDir};
 use search::run::Backend;
 use search::situations::cases::Case;
-use search::situations::reached::{self, Outcome, Reached, Situation};
-use search::situations::record::Record;
 
 use super::options::{self, Coverage};
 use super::suite::{Attempt, NeverServed, Suite};
 use crate::conform::report::declared_impossible;
 use crate::conform::{Row, Status};
-
-/// The distance between the seeds that repeat a stall, which keeps them apart from the other seeds.
-const REPETITION_STRIDE: u64 = 100;
 
 /// What one run shows. A later kind takes precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,9 +28,9 @@ enum Shown {
     /// A failure that the user knows.
     Known,
     Undecided,
-    /// No progress within the script's patience, which unlucky election timeouts may explain.
+    /// No progress, and no repetition shows whether that was chance.
     Stalled,
-    /// A lack of progress that chance cannot explain: the run is also undecided, or never served.
+    /// The nodes never served with other options than their defaults.
     Stuck,
     Failed,
 }
@@ -43,18 +39,6 @@ impl Shown {
     fn is_conclusive(self) -> bool {
         matches!(self, Shown::Held | Shown::Avoided | Shown::Known)
     }
-
-    fn lacks_progress(self) -> bool {
-        matches!(self, Shown::Stalled | Shown::Stuck)
-    }
-
-    /// Whether this is a stall that its repetitions show to be chance: one of them went through
-    /// the situation, and none went wrong.
-    fn is_chance(self, repetitions: &[Shown]) -> bool {
-        self == Shown::Stalled
-            && repetitions.iter().any(|it| it.is_conclusive())
-            && repetitions.iter().all(|it| *it <= Shown::Held)
-    }
 }
 
 struct Attempts<'a> {
@@ -62,79 +46,59 @@ struct Attempts<'a> {
     suite: &'a Suite<'a>,
     coverage: &'a mut Coverage,
     runs: u64,
-    /// The first run of the kind that takes precedence.
+    /// The first run of the kind that takes precedence. Only its directory is kept.
     best: Option<(Shown, Row)>,
 }
 
 /// Runs both variations, further seeds until one run is conclusive, and then other options.
 pub fn decide(case: &Case, suite: &Suite, coverage: &mut Coverage) -> anyhow::Result<Row> {
-    let (least, most) = match (case.is_staged(), suite.prepared.backend()) {
-        // Such a run is long, and its one fault rarely misses.
-        (false, _) => (2, 4),
-        (true, Backend::ProtocolLockstep) => (4, 16),
-        (true, _) => (2, 8),
-    };
+    let is_cheap = case.is_staged() && suite.prepared.backend() == Backend::ProtocolLockstep;
+    let sets = options::sets(case, suite);
+    // The variations 2 and 3 of a script block the links that the first two cut.
+    let least = if is_cheap && sets.is_empty() { 4 } else { 2 };
     let mut attempts = Attempts { case, suite, coverage, runs: 0, best: None };
 
     let mut is_conclusive = false;
-    for variation in 0..most {
+    for variation in 0..least + suite.prepared.repetitions(case) {
         if variation >= least && is_conclusive {
             break;
         }
-        let shown = attempts.confirm(variation, &Values::new(), most - least)?;
-        is_conclusive |= shown.is_some_and(Shown::is_conclusive);
+        is_conclusive |=
+            attempts.attempt(variation, &Values::new())?.is_some_and(Shown::is_conclusive);
     }
-    for (variation, varied) in (0..).zip(options::sets(case, suite)) {
-        attempts.confirm(variation, &varied, most - least)?;
+    for (variation, varied) in (if is_cheap { least } else { 0 }..).zip(sets) {
+        attempts.attempt(variation, &varied)?;
     }
 
     let why_impossible = suite.prepared.declarations().0.impossible_cases.get(case.id);
-    Ok(match (attempts.best, why_impossible) {
-        (Some((Shown::Missed, _)), Some(why)) => {
-            row(case, Status::NotOffered, declared_impossible(why), None)
+    let row = match (attempts.best, why_impossible) {
+        (Some((Shown::Missed, missed)), Some(why)) => {
+            Row { status: Status::NotOffered, detail: declared_impossible(why), ..missed }
         }
         (Some((_, row)), _) => row,
         (None, _) => row(case, Status::NotReached, "interrupted".to_owned(), None),
-    })
+    };
+    Ok(row)
 }
 
 impl Attempts<'_> {
-    /// Makes one run, unless the case is over. After a stall, which may be chance, repeats it with
-    /// other seeds.
-    fn confirm(
-        &mut self,
-        variation: u64,
-        varied: &Values,
-        repetitions: u64,
-    ) -> anyhow::Result<Option<Shown>> {
+    /// Makes one run, unless the case is over.
+    fn attempt(&mut self, variation: u64, varied: &Values) -> anyhow::Result<Option<Shown>> {
         if self.has(Shown::Failed) || self.suite.is_interrupted() {
             return Ok(None);
         }
 
-        let offset = self.runs;
-        self.runs += 1;
-        let (first, result) = self.run(variation, varied, offset)?;
-        let mut repeated = Vec::new();
-        for nth in (1..=repetitions).take_while(|_| first.lacks_progress()) {
-            let (shown, result) = self.run(variation, varied, offset + nth * REPETITION_STRIDE)?;
-            repeated.push(shown);
-
-            // In real time, a busy machine may explain any number of stalls.
-            if shown.lacks_progress() && self.suite.prepared.backend().is_deterministic() {
-                let detail = format!("reached: {}", result.detail);
-                self.keep(Shown::Failed, Row { status: Status::Fail, detail, ..result }, varied);
-            } else {
-                self.keep(shown, result, varied);
+        let (mut shown, mut row) = self.run(variation, varied)?;
+        // In real time, a busy machine may explain any number of failed starts.
+        if shown == Shown::Stuck && self.suite.prepared.backend().is_deterministic() {
+            let (again, second) = self.run(variation, varied)?;
+            if again == Shown::Stuck {
+                (shown, row.status) = (Shown::Failed, Status::Fail);
             }
-            if shown >= Shown::Stalled || self.suite.is_interrupted() {
-                break;
-            }
+            self.keep(again, second, varied);
         }
-
-        if !first.is_chance(&repeated) {
-            self.keep(first, result, varied);
-        }
-        Ok(Some(first))
+        self.keep(shown, row, varied);
+        Ok(Some(shown))
     }
 
     fn has(&self, kind: Shown) -> bool {
@@ -145,27 +109,24 @@ impl Attempts<'_> {
         row.fix.take_if(|_| row.status != Status::Fail);
 
         // A pass with other options must not hide what the system does with its defaults.
-        if shown <= Shown::Held && !varied.is_empty() && self.has(Shown::Avoided) {
-            return;
-        }
-
+        let hides = shown <= Shown::Held && !varied.is_empty() && self.has(Shown::Avoided);
         // The last miss has the number of runs.
         let takes_precedence = |best: Shown| shown > best || shown == best && best == Shown::Missed;
-        if self.best.as_ref().is_none_or(|(best, _)| takes_precedence(*best)) {
-            self.best = Some((shown, row));
-        }
+
+        let is_best = !hides && self.best.as_ref().is_none_or(|(best, _)| takes_precedence(*best));
+        let dropped =
+            if is_best { self.best.replace((shown, row)).map(|it| it.1) } else { Some(row) };
+        let dropped: Option<PathBuf> = dropped.and_then(|it| it.run_dir);
+        dropped.into_iter().for_each(|it| _ = std::fs::remove_dir_all(it));
     }
 
-    fn run(
-        &mut self,
-        variation: u64,
-        varied: &Values,
-        offset: u64,
-    ) -> anyhow::Result<(Shown, Row)> {
-        let scenario = self.suite.scenario(self.case, variation, varied)?;
+    fn run(&mut self, variation: u64, varied: &Values) -> anyhow::Result<(Shown, Row)> {
+        let Suite { prepared, group, .. } = self.suite;
+        let scenario = prepared.script_of(self.case, variation, group.clone(), varied)?;
         let (values, changed) = (scenario.options.clone(), options::describe(varied, &scenario));
 
-        let attempt = match self.suite.try_run(scenario, offset) {
+        self.runs += 1;
+        let attempt = match self.suite.try_run(scenario, self.runs - 1) {
             Ok(attempt) => attempt,
             Err(error) => {
                 let NeverServed { why, dir } = error.downcast()?;
@@ -177,11 +138,7 @@ impl Attempts<'_> {
             }
         };
 
-        let (mut shown, mut status, detail) = self.judge(&attempt);
-        let unmet = self.unmet_expectation(&attempt);
-        if matches!(shown, Shown::Failed | Shown::Stalled) && self.is_known(&attempt, &unmet) {
-            (shown, status) = (Shown::Known, Status::Known);
-        }
+        let (shown, status, detail) = self.judge(&attempt);
         if shown == Shown::Held {
             self.coverage.add(&values);
         }
@@ -190,110 +147,63 @@ impl Attempts<'_> {
             true => format!("See the run's report. It breaks this rule: {}", self.case.rule),
             false => "See the run's report.".to_owned(),
         };
-        let mut signatures = attempt.signatures();
-        signatures.extend(unmet.map(|it| it.signature));
         let row = row(self.case, status, detail, Some(&attempt.dir));
-        Ok((shown, Row { fix: Some(fix), signatures, ..row }))
-    }
-
-    fn situation(&self, record: &Record) -> Reached {
-        self.stall(record).map_or_else(|| (self.case.reached)(record), Ok)
-    }
-
-    /// A lack of progress, unless the run also violates the case's own expectation.
-    fn stall(&self, record: &Record) -> Option<Situation> {
-        let is_violated =
-            || (self.case.reached)(record).is_ok_and(|it| it.outcome == Outcome::Violated);
-        reached::stall(record, self.suite.terms.patience).filter(|_| !is_violated())
-    }
-
-    /// The failure of the case's own expectation. A violation explains a lack of progress.
-    fn unmet_expectation(&self, attempt: &Attempt) -> Option<StoredFinding> {
-        let Situation { evidence: reason, outcome } = self.situation(&attempt.record).ok()?;
-        let is_violation = attempt.verdict.verdict == Overall::Violation;
-        let signature = match self.stall(&attempt.record) {
-            Some(_) => Signature::new(RAFT_SUITE, format!("stall in {}", self.case.id)),
-            None => Signature::new(RAFT_SUITE, self.case.id),
-        };
-        (outcome == Outcome::Violated || outcome == Outcome::Stalled && !is_violation)
-            .then(|| StoredFinding { signature, reason, ..StoredFinding::default() })
-    }
-
-    /// Whether the user knows every failure of a run.
-    fn is_known(&self, attempt: &Attempt, unmet: &Option<StoredFinding>) -> bool {
-        let has_other = match attempt.verdict.verdict {
-            Overall::Violation => !attempt.is_known,
-            _ => attempt.is_doubtful(),
-        };
-        let known = self.suite.request.known;
-        !has_other && unmet.iter().all(|it| known.identify(it, "").is_known())
+        Ok((shown, Row { fix: Some(fix), signatures: attempt.signatures(), ..row }))
     }
 
     /// Whether the case's situation has led to a failure that its rule prevents.
     fn breaks_rule(&self, attempt: &Attempt) -> bool {
-        let Ok(Situation { outcome, .. }) = (self.case.reached)(&attempt.record) else {
-            return false;
-        };
-        let is_violation = attempt.verdict.verdict == Overall::Violation;
-
+        let has_occurred =
+            |it: &CaseResult| it.outcome != CaseOutcome::Missed && it.cause == self.case.id;
         let findings = judge::causes::findings(&attempt.verdict);
         let is_found =
             |pattern: &&str| findings.iter().any(|it| it.matches(&Signature::from(*pattern)));
-        outcome == Outcome::Violated
-            || outcome == Outcome::Stalled && !is_violation
-            || self.case.breaches.iter().any(is_found)
+
+        attempt.case.as_ref().is_some_and(has_occurred)
+            && self.case.breaches.iter().chain([&RAFT_SUITE]).any(is_found)
     }
 
     fn judge(&self, attempt: &Attempt) -> (Shown, Status, String) {
-        let Attempt { record, verdict, .. } = attempt;
+        let (outcome, evidence) = match &attempt.case {
+            Some(CaseResult { outcome, evidence, .. }) => (*outcome, evidence.as_str()),
+            None => (CaseOutcome::Missed, "the run has no records"),
+        };
 
-        // With a fixed number of replicas, a minority of the nodes may be a majority of those. Its
-        // loss explains an outage, and no other violation.
-        let is_large = record.nodes.len() as u32 > self.suite.base().nodes;
-        let mut violated = verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
-        if let Some(node) = record.node_without_replica()
-            && is_large
-            && violated.all(|it| it.name == judge::AVAILABILITY)
-        {
-            return (Shown::Avoided, Status::NotOffered, format!("needs a replica on {node}"));
-        }
-
-        let situation = self.situation(record);
         if let Some(violation) = attempt.finding(CheckVerdict::Violation) {
-            let context = match situation {
-                Ok(situation) => format!("reached: {}", situation.evidence),
-                Err(_) => "failed without reaching the situation".to_owned(),
+            let detail = match outcome {
+                CaseOutcome::Missed => {
+                    format!("failed without reaching the situation; {violation}")
+                }
+                _ if violation.contains(evidence) => format!("reached: {evidence}"),
+                _ => format!("reached: {evidence}; {violation}"),
             };
-            return (Shown::Failed, Status::Fail, format!("{context}; {violation}"));
+            return match attempt.is_known {
+                true => (Shown::Known, Status::Known, detail),
+                false => (Shown::Failed, Status::Fail, detail),
+            };
         }
 
         let unknown = attempt.finding(CheckVerdict::Unknown).unwrap_or_default();
-        let (evidence, outcome) = match situation {
-            Ok(situation) => (situation.evidence, situation.outcome),
-            Err(_) if attempt.is_doubtful() => {
-                return (Shown::Undecided, Status::NotReached, format!("no verdict; {unknown}"));
-            }
-            Err(why) => {
-                let detail = format!("in {} runs, {why}", self.runs);
-                return (Shown::Missed, Status::NotReached, detail);
-            }
-        };
-
         let undecided = format!("no verdict, although {evidence}; {unknown}");
         match outcome {
-            Outcome::Violated => (Shown::Failed, Status::Fail, format!("reached: {evidence}")),
-            Outcome::Stalled if attempt.is_doubtful() => {
-                (Shown::Stuck, Status::NotReached, format!("{evidence}; {unknown}"))
+            CaseOutcome::LacksReplica => (Shown::Avoided, Status::NotOffered, evidence.into()),
+            CaseOutcome::Missed if attempt.is_doubtful() => {
+                (Shown::Undecided, Status::NotReached, format!("no verdict; {unknown}"))
             }
-            Outcome::Stalled => (Shown::Stalled, Status::NotReached, evidence),
             _ if attempt.is_doubtful() => (Shown::Undecided, Status::NotReached, undecided),
-            Outcome::Avoided => (Shown::Avoided, Status::NotOffered, evidence),
-            Outcome::Held if verdict.verdict == Overall::Valid => (
+            CaseOutcome::Missed | CaseOutcome::StalledByChance => {
+                (Shown::Missed, Status::NotReached, format!("in {} runs, {evidence}", self.runs))
+            }
+            CaseOutcome::Avoided => (Shown::Avoided, Status::NotOffered, evidence.into()),
+            CaseOutcome::Held if attempt.verdict.verdict == Overall::Valid => (
                 Shown::Held,
                 Status::Pass,
                 format!("it occurred, and every check held: {evidence}"),
             ),
-            Outcome::Held => (Shown::Vacuous, Status::NotReached, undecided),
+            CaseOutcome::Held => (Shown::Vacuous, Status::NotReached, undecided),
+            CaseOutcome::Stalled | CaseOutcome::StalledAgain | CaseOutcome::Violated => {
+                (Shown::Stalled, Status::NotReached, evidence.into())
+            }
         }
     }
 }
@@ -317,15 +227,5 @@ mod tests {
     #[test]
     fn no_pass_outweighs_a_run_that_went_wrong() {
         assert!([Undecided, Stalled, Stuck, Failed].iter().all(|it| *it > Held));
-    }
-
-    #[test]
-    fn a_stall_is_chance_only_if_its_repetitions_make_progress() {
-        assert!(Stalled.is_chance(&[Missed, Held]));
-
-        for repetitions in [&[][..], &[Missed, Vacuous], &[Held, Stalled], &[Held, Undecided]] {
-            assert!(!Stalled.is_chance(repetitions), "{repetitions:?}");
-        }
-        assert!(!Stuck.is_chance(&[Held, Held]));
     }
 }

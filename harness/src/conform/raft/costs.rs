@@ -38,7 +38,12 @@ const FAR_WRITES: u32 = 2;
 const ELECTION: u32 = 3;
 const CATCH_UP: u32 = 4;
 
-type Measure = fn(&Suite, &Attempt) -> Option<f64>;
+type Measure = fn(&Suite, &Measured) -> Option<f64>;
+
+struct Measured {
+    attempt: Attempt,
+    record: Record,
+}
 
 const MEASURES: [(&str, &str, Measure); 4] = [
     ("idle-messages", "idle messages per follower and heartbeat interval", idle_messages),
@@ -60,7 +65,7 @@ pub struct Cost {
 /// system has a violation.
 pub fn compare(suite: &Suite, rows: &mut Vec<Row>) -> anyhow::Result<Vec<Cost>> {
     let own = runs(suite)?;
-    let failures = own.iter().filter_map(|it| it.failure(ID, TITLE));
+    let failures = own.iter().filter_map(|it| it.attempt.failure(ID, TITLE));
     rows.extend(failures.min_by_key(|row| row.status != Status::Fail));
 
     let timing = suite.terms.timing;
@@ -84,15 +89,18 @@ pub fn compare(suite: &Suite, rows: &mut Vec<Row>) -> anyhow::Result<Vec<Cost>> 
         system: mean(own.iter().filter_map(|it| measure(suite, it))),
         reference: mean(theirs.iter().filter_map(|it| measure(suite, it))),
     };
-    Ok(MEASURES.map(cost).into())
+    let costs = MEASURES.map(cost).into();
+    own.iter().chain(&theirs).for_each(|it| it.attempt.discard_unless_cited(rows));
+    Ok(costs)
 }
 
-fn runs(suite: &Suite) -> anyhow::Result<Vec<Attempt>> {
+fn runs(suite: &Suite) -> anyhow::Result<Vec<Measured>> {
     let seeds = if suite.prepared.backend() == Backend::ProtocolLockstep { SEEDS } else { 1 };
     let run = |seed| {
         let mut script = suite.script(0);
         steer(&mut script, long_delay(suite));
-        suite.run(script.finish(suite.base().clone()), seed)
+        let attempt = suite.run(script.finish(suite.base().clone()), seed)?;
+        Ok(Measured { record: suite.record(&attempt.dir)?, attempt })
     };
     (0..seeds).map(run).collect()
 }
@@ -122,12 +130,12 @@ fn steer(script: &mut Script, long_delay: Duration) {
     script.slowing(SHORT_DELAY, |script| script.hold(only(&ALL), 10.0));
 }
 
-fn idle_messages(suite: &Suite, Attempt { record, dir, .. }: &Attempt) -> Option<f64> {
+fn idle_messages(suite: &Suite, Measured { record, attempt }: &Measured) -> Option<f64> {
     let period = record.period_of_mark(IDLE)?;
     let is_peer = |name: &str| record.nodes.iter().any(|node| node.as_str() == name);
 
     let mut count = 0.0;
-    let counted = message_log::each(&dir.messages(), |message| {
+    let counted = message_log::each(&attempt.dir.messages(), |message| {
         if period.contains(&(message.time as i64))
             && is_peer(&message.src)
             && is_peer(&message.dest)
@@ -141,7 +149,7 @@ fn idle_messages(suite: &Suite, Attempt { record, dir, .. }: &Attempt) -> Option
 }
 
 /// The difference between two delays leaves out the time of syncs, and the clients' own round trip.
-fn write_round_trips(suite: &Suite, Attempt { record, .. }: &Attempt) -> Option<f64> {
+fn write_round_trips(suite: &Suite, Measured { record, .. }: &Measured) -> Option<f64> {
     let near = write_ms(record, &record.period_of_mark(NEAR_WRITES)?)?;
     let far = write_ms(record, &record.period_of_mark(FAR_WRITES)?)?;
 
@@ -157,14 +165,14 @@ fn write_ms(record: &Record, period: &Period) -> Option<f64> {
     mean(pairs.map(|it| ms(it[1].time - it[0].time)))
 }
 
-fn election_ms(_: &Suite, Attempt { record, .. }: &Attempt) -> Option<f64> {
+fn election_ms(_: &Suite, Measured { record, .. }: &Measured) -> Option<f64> {
     let lost = *record.period_of_mark(ELECTION)?.start();
     record.leading(1, lost)?;
     let elected = record.leaders().map(|it| it.t_ns).filter(|time| *time > lost).min()?;
     Some(ms(elected - lost))
 }
 
-fn catch_up_ms(_: &Suite, Attempt { record, .. }: &Attempt) -> Option<f64> {
+fn catch_up_ms(_: &Suite, Measured { record, .. }: &Measured) -> Option<f64> {
     let resumed = *record.period_of_mark(CATCH_UP)?.start();
     let goal = record.at(1, resumed).commit;
     if record.at(5, resumed).commit >= goal {

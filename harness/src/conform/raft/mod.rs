@@ -41,8 +41,9 @@ pub fn check(request: &Request, ids: &[String]) -> anyhow::Result<Results> {
     super::check_impossible_cases(suite.prepared.declarations().0)?;
 
     let calm = suite.run(suite.script(0).finish(suite.base().clone()), 0)?;
-    suite.follow_group(&calm.record)?;
-    let kinds = calm.record.events.iter().map(|event| &event.kind);
+    let record = suite.record(&calm.dir)?;
+    suite.follow_group(&record)?;
+    let kinds = record.events.iter().map(|event| &event.kind);
     let events =
         kinds.filter(|kind| !matches!(kind, TraceKind::Other(_))).map(TraceKind::name).collect();
 
@@ -70,6 +71,7 @@ pub fn check(request: &Request, ids: &[String]) -> anyhow::Result<Results> {
             }),
         }
     }
+    calm.discard_unless_cited(&rows);
     Ok(Results { rows, options, costs })
 }
 

@@ -1,8 +1,5 @@
 //! The values of the system's options with which the suite repeats a case, and those that it has
 //! covered.
-//!
-//! An option such as PreVote or asynchronous storage selects other code, which the default values
-//! never reach.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +10,6 @@ use search::run::{Backend, Prepared};
 use search::situations::cases::Case;
 use serde::Serialize;
 use serde_json::Value as Json;
-use workloads::random::Stream;
 
 use super::suite::Suite;
 
@@ -53,34 +49,16 @@ impl Coverage {
 
 /// The options of a case's further runs.
 ///
-/// The first set changes every option. A cheap case then gets the remaining values of each option,
-/// and at last a random combination. Which value comes first differs between the cases.
+/// The first set changes every option. A cheap case then gets the remaining values of each option.
+/// Which value comes first differs between the cases.
 pub fn sets(case: &Case, suite: &Suite) -> Vec<Values> {
-    let fixed = suite.prepared.fixed_options();
-    let all = suite.prepared.nodes_options().iter();
-    let open =
-        all.filter(|(name, option)| !fixed.contains_key(*name) && !others(option).is_empty());
-    let open = Vec::from_iter(open);
-    let Some(longest) = open.iter().map(|(_, option)| others(option).len()).max() else {
-        return Vec::new();
-    };
+    let (options, fixed) = (suite.prepared.nodes_options(), suite.prepared.fixed_options());
+    let longest @ 1.. = options.variety(&fixed) else { return Vec::new() };
 
-    let seed = suite.base().seed.unwrap_or_default();
-    let set = |nth: usize| {
-        let value = |(name, option): &(&String, &NodeOption)| {
-            let (stream, mut values) =
-                (Stream::new(seed, &format!("{} {name}", case.id)), others(option));
-            stream.at(0).shuffle(&mut values);
-            let random = stream.at(1 + nth as u64).pick(&option.draw);
-            Some(((*name).clone(), values.get(nth).or(random)?.clone()))
-        };
-        Values::from_iter(open.iter().filter_map(value))
-    };
-
+    let set = |nth| options.varied(&fixed, suite.base().seed.unwrap_or_default(), case.id, nth);
     match (suite.prepared.backend(), case.is_staged()) {
         // The first set gets both variations of the script.
-        (Backend::ProtocolLockstep, true) => [0].into_iter().chain(0..=longest).map(set).collect(),
-        (Backend::ProtocolLockstep, false) if longest > 1 || open.len() > 1 => vec![set(0), set(1)],
+        (Backend::ProtocolLockstep, true) => [0].into_iter().chain(0..longest).map(set).collect(),
         _ => vec![set(0)],
     }
 }
@@ -90,14 +68,6 @@ pub fn describe(varied: &Values, run: &Settings) -> String {
     let used = varied.iter().filter(|(name, value)| run.options.get(*name) == Some(value));
     let used = Vec::from_iter(used.map(|(name, value)| format!("{name} = {value}")));
     if used.is_empty() { String::new() } else { format!(" (with {})", used.join(", ")) }
-}
-
-/// The values of `draw` besides the default. The scripts pause nodes, which a lease may outlast by
-/// design, so an option that trusts clocks has none.
-fn others(option: &NodeOption) -> Vec<Json> {
-    let mut values = distinct(&option.draw);
-    values.retain(|value| *value != option.default && !option.trusts_clocks);
-    values
 }
 
 fn distinct(values: &[Json]) -> Vec<Json> {

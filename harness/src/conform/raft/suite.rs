@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use anyhow::{anyhow, bail};
-use cluster::system::options::{Draws, Values};
+use cluster::manifest::{CaseResult, Manifest};
 use judge::signature::Signature;
 use protocol::NodeId;
 use results::scenario::Mode;
@@ -11,8 +11,7 @@ use results::{CheckVerdict, Overall, PartialSettings, RunDir, RunVerdict, Settin
 use search::executor::frontend::usage;
 use search::executor::launcher::Unwatched;
 use search::run::{self, Prepared, RunResult, UsageError};
-use search::situations::cases::{Case, Need, Steering};
-use search::situations::load::Load;
+use search::situations::cases::Need;
 use search::situations::record::Record;
 use search::situations::script::{self, Script, Terms};
 
@@ -24,14 +23,15 @@ pub struct Suite<'a> {
     pub prepared: Prepared,
     pub terms: Terms,
     /// The Raft group that the scripts steer.
-    group: Option<String>,
+    pub group: Option<String>,
 }
 
 /// A run that was judged.
 pub struct Attempt {
     pub dir: RunDir,
     pub verdict: RunVerdict,
-    pub record: Record,
+    /// For the run of a case.
+    pub case: Option<CaseResult>,
     /// Whether it has a violation, and only known ones.
     pub is_known: bool,
 }
@@ -107,49 +107,6 @@ impl<'a> Suite<'a> {
             .of_group(self.group.clone())
     }
 
-    /// The scenario of a case. Options have the values that the user or the case needs, else those
-    /// of `varied`, else their defaults.
-    pub fn scenario(
-        &self,
-        case: &Case,
-        variation: u64,
-        varied: &Values,
-    ) -> Result<Settings, UsageError> {
-        let is_second = variation % 2 == 1;
-        let nodes = case.nodes().unwrap_or(self.base().nodes);
-        let base = Settings { nodes, ..self.base().clone() };
-
-        match case.steering {
-            Steering::Stages(steer) => {
-                let mut script = self.script(variation);
-                steer(&mut script, is_second);
-                Ok(self.with_options(self.prepared.staged(case, script, base), varied))
-            }
-            Steering::Load(steer) => {
-                let mut load = self.load(self.with_options(base, varied))?;
-                steer(&mut load, is_second);
-                Ok(load.finish())
-            }
-        }
-    }
-
-    fn with_options(&self, run: Settings, varied: &Values) -> Settings {
-        let mut given = varied.clone();
-        given.extend(self.prepared.fixed_options());
-        given.extend(run.options.clone());
-        let options = self.prepared.nodes_options().settle(&given, 0, Draws::Nothing);
-        Settings { options, ..run }
-    }
-
-    fn load(&self, base: Settings) -> Result<Load, UsageError> {
-        let base = Load::demanding(base);
-        let prepared = self.prepared.for_scenario(base.clone())?;
-        let terms = prepared.availability(0).expect("the scenario has `availability`");
-
-        let nodes = self.nodes(base.nodes);
-        Ok(Load::of_suite(base, nodes, self.prepared.election_timeout(), terms))
-    }
-
     /// Runs a scenario with the user's seed plus `offset`.
     ///
     /// # Errors
@@ -158,7 +115,6 @@ impl<'a> Suite<'a> {
     pub fn try_run(&self, scenario: Settings, offset: u64) -> anyhow::Result<Attempt> {
         let Request { runtime, out, interrupts, .. } = self.request;
         let seed = scenario.seed.unwrap_or_default().wrapping_add(offset);
-        let nodes = self.nodes(scenario.nodes);
         let prepared = self.prepared.for_scenario(Settings { seed: Some(seed), ..scenario })?;
         let finished = runtime
             .block_on(prepared.run(seed, out, interrupts.receiver(seed), &mut Unwatched))
@@ -175,11 +131,16 @@ impl<'a> Suite<'a> {
             bail!("{}: {} ({})", failure.during, failure.reason, dir.path().display());
         }
 
-        let promises = &prepared.declarations().0.promises;
-        let record = Record::read(&dir, &nodes, self.group.as_ref(), promises)?;
+        let case = Manifest::read(&dir.manifest())?.internal.case;
         let is_known =
             verdict.verdict == Overall::Violation && (self.request.is_known)(&verdict, &dir);
-        Ok(Attempt { record, dir, verdict, is_known })
+        Ok(Attempt { case, dir, verdict, is_known })
+    }
+
+    /// The records of a run of five nodes.
+    pub fn record(&self, run: &RunDir) -> Result<Record, results::Error> {
+        let promises = &self.prepared.declarations().0.promises;
+        Record::read(run, &self.nodes(self.base().nodes), self.group.as_ref(), promises)
     }
 
     /// Like [`Suite::try_run`], but nodes that never serve are a [`UsageError`].
@@ -192,6 +153,13 @@ impl<'a> Suite<'a> {
 }
 
 impl Attempt {
+    /// Deletes the run, unless a row names it.
+    pub fn discard_unless_cited(&self, rows: &[Row]) {
+        if rows.iter().all(|row| row.run_dir.as_deref() != Some(self.dir.path())) {
+            let _ = std::fs::remove_dir_all(self.dir.path());
+        }
+    }
+
     /// Whether a check is undecided for another reason than that the run tested too little.
     pub fn is_doubtful(&self) -> bool {
         let mut checks = self.verdict.checks.iter();

@@ -61,12 +61,7 @@ const SPARED_SHARE: f64 = 0.2;
 const BRIEF_SHARE: f64 = 0.3;
 const BRIEFEST: u32 = 100;
 
-/// The probability of adding another fault to a strike, and the maximum number of its faults. A
-/// strike is a burst of faults on the node that a branch's `strike` selects.
-const VOLLEY_SHARE: f64 = 0.5;
-const VOLLEY_MAX: usize = 3;
-
-/// The kinds for follow-ups and strikes.
+/// The kinds for follow-ups.
 #[derive(Clone, Default)]
 pub struct FaultPool {
     /// First the aimed kinds, then those of the run.
@@ -130,17 +125,6 @@ pub fn draw(
         let moment = Some(DueMoment { moment, count, after, spares_actor, patience });
         Some(Due { moment, ..fault })
     })
-}
-
-/// The faults of a strike: one at once, and often more soon after it.
-pub fn volley(seed: u64, pool: &FaultPool, pace: Pace) -> Vec<Due> {
-    let mut draw = Stream::new(seed, "strike").at(0);
-    let mut volley = Vec::from_iter(pool.fault(Duration::ZERO, pace, &mut draw));
-    while volley.len() < VOLLEY_MAX && draw.chance(VOLLEY_SHARE) {
-        let at = log_uniform(pace.interval / BRIEFEST, pace.interval.saturating_mul(2), &mut draw);
-        volley.extend(pool.fault(at, pace, &mut draw));
-    }
-    volley
 }
 
 /// A delay between about one message latency and one heartbeat interval.

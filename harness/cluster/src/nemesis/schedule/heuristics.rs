@@ -1,5 +1,5 @@
-//! The heuristics of fault schedules, clients and the guided search, such as a bias towards faults
-//! on the leader. Each can be switched off, so that `whitewater score` can measure its effect on
+//! The heuristics of fault schedules and clients, such as a bias towards faults on the
+//! leader. Each can be switched off, so that `whitewater score` can measure its effect on
 //! finding bugs.
 
 use results::spelling;
@@ -30,11 +30,6 @@ heuristics! {
     FollowUps "follow-ups" false,
     Aim "aim" false,
     Lulls "lulls" false,
-    Feedback "feedback" false,
-    Strikes "strikes" true,
-    States "states" true,
-    CrashPoints "crash-points" true,
-    Sites "sites" true,
     // `run::pace` selects these by the kind of system, so `all` does not switch them on.
     LongFaults "long-faults" false,
     LightLoad "light-load" false,
@@ -52,7 +47,7 @@ heuristics! {
     DrawnFaults "drawn-faults" false,
     LocalFaults "local-faults" false,
     NarrowFaults "narrow-faults" false,
-    // Each seed of a random run replaces the first two with some of the others: see `run::pace`.
+    // Each seed of a random run replaces the first two with some of the others: see `run::profile`.
     DrawnStart "drawn-start" false,
     DrawnLoad "drawn-load" false,
     OpeningFault "opening-fault" false,
@@ -76,8 +71,9 @@ impl Heuristic {
     }
 }
 
-/// Names that are accepted and have no effect.
-const REMOVED: [&str; 2] = ["logs", "messages"];
+/// Names in stored runs and soaks, which have no effect.
+const REMOVED: [&str; 7] =
+    ["logs", "messages", "feedback", "strikes", "states", "crash-points", "sites"];
 
 /// The prefix that switches a heuristic off.
 pub const OFF: &str = "no-";
@@ -124,13 +120,6 @@ impl Heuristics {
     pub fn has(self, heuristic: Heuristic) -> bool {
         self.0 & 1 << heuristic as u32 != 0
     }
-}
-
-/// Whether a name lets the seed draw the size, the load or the faults of its run.
-pub fn is_marker(name: &str) -> bool {
-    let is_slow =
-        [Heuristic::LongFaults, Heuristic::PlainFaults].iter().any(|it| it.name() == name);
-    name.starts_with("drawn-") || is_slow
 }
 
 /// The names of all heuristics.

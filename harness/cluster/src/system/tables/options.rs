@@ -92,6 +92,38 @@ impl Options {
         self.0.iter().map(settle).collect()
     }
 
+    /// The `nth` value besides its default of each option that is not `fixed`, or a random one if it
+    /// has no more. An option such as PreVote selects other code, which the default never reaches.
+    pub fn varied(&self, fixed: &Values, seed: u64, stream: &str, nth: usize) -> Values {
+        let value = |(name, option, mut others): (&String, &NodeOption, Vec<&Json>)| {
+            let stream = Stream::new(seed, &format!("{stream} {name}"));
+            stream.at(0).shuffle(&mut others);
+            let random = stream.at(1 + nth as u64).pick(&option.draw);
+            Some((name.clone(), others.get(nth).copied().or(random)?.clone()))
+        };
+        self.others(fixed).into_iter().filter_map(value).collect()
+    }
+
+    /// The number of sets of [`Options::varied`] that have every value.
+    pub fn variety(&self, fixed: &Values) -> usize {
+        self.others(fixed).iter().map(|(_, _, others)| others.len()).max().unwrap_or(0)
+    }
+
+    /// A lease may outlast a pause by design, so an option that trusts clocks keeps its default.
+    fn others(&self, fixed: &Values) -> Vec<(&String, &NodeOption, Vec<&Json>)> {
+        let mut open = Vec::new();
+        for (name, option) in &self.0 {
+            let mut others = Vec::new();
+            for value in option.draw.iter().filter(|it| **it != option.default) {
+                others.extend((!others.contains(&value)).then_some(value));
+            }
+            if !(others.is_empty() || option.trusts_clocks || fixed.contains_key(name)) {
+                open.push((name, option, others));
+            }
+        }
+        open
+    }
+
     /// Stops drawing the options that a recorded run did not have.
     pub fn draw_only(&mut self, recorded: &Values) {
         for (_, option) in self.0.iter_mut().filter(|(name, _)| !recorded.contains_key(*name)) {

@@ -23,8 +23,8 @@ use serde_json::{Map, Value as Json};
 
 use crate::coordinator::event::{Nanos, nanos};
 
-/// The first id for faults outside the schedule: follow-ups (`nemesis::follow_up`) and the faults
-/// of a fork's `strike`. All drawn and scripted ids are lower.
+/// The first id for faults outside the schedule: follow-ups (`nemesis::follow_up`). All
+/// drawn and scripted ids are lower.
 const FOLLOW_UP_IDS: u32 = 1_000_000_000;
 
 /// A fault that has not been injected yet.

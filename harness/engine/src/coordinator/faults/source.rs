@@ -1,11 +1,11 @@
 //! The random faults of a run, as a function of the seed.
 //!
 //! The schedules come from `cluster::nemesis`. This module picks the one that the run's plan asks
-//! for, and applies heuristics such as `slow-syncs` to it. It also supplies the faults of a
-//! *fork*: a run that repeats another up to some time, and continues with a new seed.
+//! for, and applies heuristics such as `slow-syncs` to it.
 
 use std::time::Duration;
 
+use cluster::nemesis::FaultKind;
 use cluster::nemesis::schedule::confirmation;
 use cluster::nemesis::schedule::final_faults;
 use cluster::nemesis::schedule::follow_up::{self, FaultPool};
@@ -14,9 +14,6 @@ use cluster::nemesis::schedule::moments::Moment;
 use cluster::nemesis::schedule::rolling_crashes::RollingCrashes;
 use cluster::nemesis::schedule::swarm::{Swarm, focus};
 use cluster::nemesis::schedule::{Due, Pace, follow, schedule};
-use cluster::nemesis::{FaultKind, HALT_KEYS};
-use protocol::NodeId;
-use results::scenario::Fork;
 use workloads::random::Stream;
 
 use super::recovery_wait::CALM_SHARE;
@@ -112,28 +109,5 @@ impl Source {
         let kinds = self.pool.kinds.clone();
         follow_up::draw(seed, self.pool.clone(), moments, self.pace)
             .map(move |due| PendingFault::drawn(due, &kinds))
-    }
-
-    /// The faults for the node that a fork's `strike` selects, each with its delay.
-    pub fn strikes(&self, fork: Fork, node: &NodeId) -> Vec<(Nanos, PendingFault)> {
-        let kinds = &self.pool.kinds;
-        let mut volley = follow_up::volley(fork.seed, &self.pool, self.pace);
-        let kill = kinds.iter().position(|kind| kind.name == "kill-one");
-        if fork.halt_after.is_some() {
-            // Inject only a kill: another fault could keep the node from reaching its crash point.
-            let lasts = self.pace.duration;
-            volley = Vec::from_iter(volley.first().zip(kill).map(|(due, kind)| Due {
-                kind,
-                lasts,
-                ..*due
-            }));
-        }
-        let strike = |due: Due| {
-            let mut fault = PendingFault::drawn(due, kinds);
-            fault.params.extend(fork.halt_after.map(|it| (HALT_KEYS[0].to_owned(), it.into())));
-            fault.actor = Some(node.clone());
-            (nanos(due.at), fault)
-        };
-        volley.into_iter().map(strike).collect()
     }
 }

@@ -62,15 +62,6 @@ impl Traps {
         self.armed.clear();
     }
 
-    /// For a fork: replaces the stalls that wait for any new site with one stall at this site.
-    pub(super) fn strike(&mut self, now: Nanos, seed: u64, watch: SiteWatch) {
-        let (at, Some(stalls)) = (self.elapsed(now), &self.stalls) else { return };
-        let is_counted = |it: &Trap| matches!(it.watch, SiteWatch::Counted { .. });
-        self.waiting.retain(is_counted);
-        self.armed.retain(is_counted);
-        self.armed.push(Trap { watch, at, until: stalls.pace.length, seed });
-    }
-
     pub(super) fn next_wakeup(&self) -> Option<Nanos> {
         let times = self.waiting.iter().map(|it| it.at).chain(self.armed.iter().map(|it| it.until));
         let times = times.map(|at| self.began.saturating_add(nanos(at)));

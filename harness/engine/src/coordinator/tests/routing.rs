@@ -108,6 +108,25 @@ impl Fixture {
 }
 
 #[test]
+fn a_refused_client_backs_off_until_a_heal_or_an_election() {
+    let mut fixture = Fixture::new(None);
+    let mut pauses = Vec::new();
+    for _ in 0..8 {
+        let refused = fixture.now;
+        fixture.refuse(None);
+        fixture.wake();
+        pauses.push(fixture.now - refused);
+    }
+    assert!(pauses[3] < 25 * MS && pauses[7] > 25 * MS, "{pauses:?}");
+
+    let (refused, before) = (fixture.now, fixture.attempts());
+    fixture.refuse(None);
+    fixture.clients.retry_promptly(refused);
+    fixture.wake();
+    assert_eq!((fixture.now, fixture.attempts()), (refused, before + 1));
+}
+
+#[test]
 fn circular_hints_cause_back_off_and_end_in_a_definite_failure() {
     let mut fixture = Fixture::new(None);
     let at_once = |fixture: &mut Fixture| {

@@ -13,7 +13,7 @@ use workloads::random::Stream;
 
 use super::client::TargetedOp;
 use super::clients::Clients;
-use crate::coordinator::event::{Action, Complete};
+use crate::coordinator::event::{Action, Complete, Nanos};
 
 /// Each of a new leader's first successful operations, up to this many, is followed by a read at
 /// the old leader.
@@ -46,8 +46,9 @@ impl Aim {
         self.election.is_some()
     }
 
-    pub fn seen(&mut self, seen: &Seen<'_>, clients: &mut Clients) {
+    pub fn seen(&mut self, now: Nanos, seen: &Seen<'_>, clients: &mut Clients) {
         if self.election.as_mut().is_some_and(|it| it.sees(seen)) {
+            clients.retry_promptly(now);
             self.elected(seen.actor(), clients);
         }
     }

@@ -73,6 +73,8 @@ pub struct PendingOp {
     pub node: usize,
     /// Leader hints followed so far.
     pub hints: u32,
+    /// Back-offs since its invocation, or since the last heal or election.
+    pub back_offs: u32,
     pub invoked_at: Nanos,
     /// Whether this is a final operation, which may be repeated until it succeeds.
     pub is_final: bool,

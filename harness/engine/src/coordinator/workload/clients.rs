@@ -566,6 +566,7 @@ impl Clients {
             msg_ids: Vec::new(),
             node,
             hints: 0,
+            back_offs: 0,
             invoked_at: now,
             is_final,
             is_resend: false,

@@ -189,7 +189,11 @@ impl Recorder {
             self.manifest.times.first_fault = Some(event.time);
             self.manifest_is_old = true;
         }
-        let value = json!({ "id": event.id, "op": event.op, "targets": event.targets });
+        let mut value = json!({ "id": event.id, "op": event.op, "targets": event.targets });
+        // `reproduce` has only the history, and needs a partition's links to cut them again.
+        if event.op == FaultOp::Inject && !event.params.is_empty() {
+            value["params"] = json!(event.params);
+        }
         self.history.write(&Record {
             time: event.time,
             process: Process::Named("nemesis"),

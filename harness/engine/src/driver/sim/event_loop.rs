@@ -218,9 +218,7 @@ pub(super) trait Driver {
             match self.sim().timers.pop_expired(now) {
                 Some(Timer::Event(event)) => self.dispatch(event),
                 Some(Timer::Fork(fork)) => {
-                    if !fork.has_point() {
-                        self.reseed(fork.seed);
-                    }
+                    self.reseed(fork.seed);
                     self.sim().coordinator.fork(now, fork);
                     self.dispatch(Event::Wakeup);
                 }

@@ -16,7 +16,6 @@ use results::scenario::{Aftermath, Episode};
 use workloads::random::{Draw, Stream};
 
 use super::{Ledger, Point};
-use crate::guide::weighted::weighted;
 
 /// The number of episodes in a run. They share its startup and its final checks.
 const EPISODES: usize = 56;
@@ -106,7 +105,7 @@ impl<'a> Planner<'a> {
             false if faults.contains(**name) => of_recovery.sqrt(),
             false => of_recovery,
         };
-        weighted(self.subjects.iter(), weight, &mut self.draw).copied()
+        self.draw.weighted(self.subjects.iter(), weight).copied()
     }
 
     /// A fault, or a kind of operation. The members of a row of `RIVALS` share its weight.
@@ -119,7 +118,7 @@ impl<'a> Planner<'a> {
             }
             None => OPERATIONS_WEIGHT / self.operations.len() as f64,
         };
-        weighted(faults.iter().chain(self.operations.iter().copied()), weight, &mut self.draw)
+        self.draw.weighted(faults.iter().chain(self.operations.iter().copied()), weight)
     }
 
     fn episode(&mut self) -> Option<Episode> {
@@ -145,7 +144,9 @@ impl<'a> Planner<'a> {
                 f64::from(is_open) * reach * promise(name, rival)
                     / f64::from(shared.subjects + 2).powi(2)
             };
-            chosen = weighted(ledger.points_of(subject), weight, &mut self.draw)
+            chosen = self
+                .draw
+                .weighted(ledger.points_of(subject), weight)
                 .map(|(point, _)| (subject, point, rival));
             if chosen.is_some() {
                 break;
@@ -174,7 +175,7 @@ impl<'a> Planner<'a> {
             true => 1.0,
             false => 1.5,
         };
-        let aftermath = *weighted(ledger.menu.aftermaths.iter(), weight, &mut self.draw)?;
+        let aftermath = *self.draw.weighted(ledger.menu.aftermaths.iter(), weight)?;
         Some(Episode { point: Some(point.clone()), rivals, aftermath, ..calm(subject) })
     }
 }

@@ -31,7 +31,6 @@ use super::operations::{Translator, keys};
 use super::recording::{Operation, Recording, Seconds};
 use super::requests::{STRUCTURAL, is_whole_watch};
 use crate::guide::{guided, switched_off};
-use crate::situations::cases::Case;
 
 /// Operations per second above which a history is thinned, if the scenario has no rate.
 const RATE_MAX: f64 = 500.0;
@@ -52,19 +51,13 @@ pub enum Tactic {
 }
 
 impl Tactic {
-    /// Its share of the time. A bug that needs a rare schedule is found by chance, whatever the
-    /// history says.
-    pub fn weight(self) -> u32 {
-        if self == Tactic::Random { 3 } else { 1 }
-    }
-
     pub fn summary(self) -> &'static str {
         match self {
             Tactic::Counterexample => "the keys and the time window of the counterexample",
             Tactic::History => "the history up to the counterexample",
             Tactic::Faults => "the history's fault schedule with generated operations",
-            Tactic::Situation => "a case of the Raft suite that can cause this anomaly",
-            Tactic::Random => "random faults with generated operations",
+            Tactic::Situation => "a case of the Raft suite",
+            Tactic::Random => "an ordinary run of a soak",
         }
     }
 }
@@ -94,13 +87,8 @@ pub struct Candidates {
     pub election_timeout: Seconds,
     /// Whether the anomaly is a lost write.
     pub is_loss: bool,
-    /// The situations and the groups of faults that can cause it, and that the system admits.
-    pub situations: Vec<&'static Case>,
-    pub suspected_groups: Vec<&'static str>,
     /// The faults that may explain an outage, and that the system admits.
     pub guesses: Vec<&'static str>,
-    /// The groups of the recorded faults.
-    pub groups: Vec<String>,
     pub nodes: Vec<NodeId>,
     /// Those that serve clients.
     pub serving: Vec<NodeId>,
@@ -117,54 +105,26 @@ pub fn span(seconds: Seconds) -> Span {
 }
 
 impl Candidates {
+    /// The tactics that keep a part of the history.
     pub fn tactics(&self) -> Vec<Tactic> {
         let mut tactics = Vec::new();
         if self.scriptable > 0 {
-            tactics.push(Tactic::Counterexample);
-        }
-        if !self.situations.is_empty() {
-            tactics.push(Tactic::Situation);
-        }
-        if self.scriptable > 0 {
-            tactics.push(Tactic::History);
+            tactics.extend([Tactic::Counterexample, Tactic::History]);
         }
         if !self.faults.is_empty() || !self.outages.is_empty() {
             tactics.push(Tactic::Faults);
         }
-        tactics.push(Tactic::Random);
         tactics
     }
 
-    /// The `nth` scenario of a tactic, from 0.
+    /// The `nth` scenario of such a tactic, from 0.
     pub fn scenario(&self, tactic: Tactic, seed: u64, nth: usize) -> Settings {
         let choices = &mut Choices::new(seed, nth == 0);
         let mut scenario = Settings { seed: Some(seed), ..self.base.clone() };
-        if tactic == Tactic::Situation {
-            let case = self.situations[nth % self.situations.len()];
-            scenario.situation = Some(case.id.to_owned());
-            if case.is_staged() {
-                return scenario;
-            }
-        }
-
         if self.may_verify && choices.of(&[tactic != Tactic::Counterexample, true, true, false]) {
             WRITE_VERIFY.clone_into(&mut scenario.workload);
         }
-        match tactic {
-            Tactic::Situation => scenario,
-            Tactic::Random => self.with_random_faults(scenario, choices),
-            _ => self.with_window(scenario, tactic, choices),
-        }
-    }
-
-    /// Draws from the groups of the history's faults, from one suspected group, or from all.
-    fn with_random_faults(&self, mut scenario: Settings, choices: &mut Choices) -> Settings {
-        if !self.groups.is_empty() && choices.of(&[true, false]) {
-            scenario.faults.clone_from(&self.groups);
-        } else if !self.suspected_groups.is_empty() && choices.of(&[true, true, false]) {
-            scenario.faults = vec![choices.of(&self.suspected_groups).to_owned()];
-        }
-        if choices.of(&[true, false]) { guided(&scenario, &switched_off()) } else { scenario }
+        self.with_window(scenario, tactic, choices)
     }
 
     fn with_window(

@@ -22,7 +22,6 @@ use super::summary::{GroupSummary, PatternSummary, State, Summary};
 use super::table::{self, of_builds, percent};
 use crate::change::base::UNCOMPARED;
 use crate::issue::damage::without_proof;
-use crate::situations;
 use crate::soak::plan::NOT_COMPARED;
 use crate::soak::schedule::features::Kind;
 use crate::soak::store::log::{FaultTally, ShrinkResult};
@@ -172,9 +171,10 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
         }
     }
 
-    if let Some(headline) = situations::headline(&summary.situations) {
-        let ids = Vec::from_iter(summary.situations.keys().map(|id| code(id)));
-        let _ = write!(out, "\n## Raft suite\n\n{headline}: {}.\n", ids.join(", "));
+    if let Some(headline) = summary.suite_headline() {
+        let ids = Vec::from_iter(summary.situations.keys().map(|id| code(id))).join(", ");
+        let cases = summary.raft_suite.as_ref().map_or(format!("{ids}\n"), |it| it.markdown());
+        let _ = write!(out, "\n## Raft suite\n\n{}.\n\n{cases}", escaped(&headline));
     }
 
     if let Some(sequences) = &summary.sequences {
@@ -204,15 +204,6 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             let (name, never) = (escaped(subject), escaped(&Vec::from_iter(never).join(", ")));
             let _ = writeln!(out, "| {name} | {points} | {disturbed} | {never} |");
         }
-    }
-
-    if let Some(discovery) = &summary.discovery {
-        let (headline, plot) = (discovery.headline(), discovery.plot());
-        let _ = write!(
-            out,
-            "\n## New states\n\n{headline}.\n\n```\n{plot}```\n\n{}\n",
-            crate::soak::tally::discovery::LEGEND
-        );
     }
 
     out += "\n## Runs\n\n";
@@ -673,7 +664,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
 
     if let Some(kept) = &group.kept
         && !is_shrunk(group)
-        && !group.is_threshold()
+        && group.can_be_shrunk()
     {
         let command = shrink_command(group, &shell_path(folder, kept))
             + packed.map_or("", |_| " --trust-embedded");

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cluster::host::shell::quoted;
-use cluster::words::shown;
+use cluster::words::{plural, shown};
 use judge::REPLICAS;
 use judge::signature::Signature;
 use judge::triage::comparison::Objection;
@@ -23,6 +23,7 @@ use serde::Serialize;
 use super::acceptance::{self, KnownSummary};
 use super::causes::{self, CauseSummary, Row};
 use super::change::ChangeSummary;
+use super::suite::SuiteSummary;
 use crate::guide::Search;
 use crate::guide::ledger::sequences::SequenceCoverage;
 use crate::issue;
@@ -34,7 +35,6 @@ use crate::soak::plan::Shard;
 use crate::soak::schedule::observe::Thresholds;
 use crate::soak::store::log::{Experiment, Faults, ShrinkResult};
 use crate::soak::tally::contrast::Clue;
-use crate::soak::tally::discovery::Discovery;
 use crate::soak::tally::groups::{Group, GroupKey, RunSet};
 use crate::soak::tally::unexamined::Unexamined;
 use crate::soak::tally::{CheckTally, FailureRate, Rates, Tally, add_faults};
@@ -77,7 +77,7 @@ pub struct Summary {
     pub cpu_ms: Option<u64>,
     pub violations: u64,
     pub undecided: u64,
-    /// The undecided runs that are vacuous forks, episodes or situations, and exempt from `undecided_max`.
+    /// The undecided runs that are vacuous episodes or cases, and exempt from `undecided_max`.
     pub vacuous_branches: u64,
     /// Runs that are undecided only because a fault group had no effect, although it took effect in
     /// most runs of their cell. They are exempt from `undecided_max`.
@@ -160,8 +160,6 @@ pub struct Summary {
     /// The table behind `code_coverage`.
     #[serde(skip)]
     pub functions: Arc<CodeCoverage>,
-    /// Null without the guided search.
-    pub discovery: Option<Discovery>,
     /// Whether a seed alone may not repeat a run, because the search changes its scenario.
     #[serde(skip)]
     pub is_searched: bool,
@@ -171,7 +169,9 @@ pub struct Summary {
     /// The requests that each kind of recovery has followed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sequences: Option<SequenceCoverage>,
-    /// The runs that took each situation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub raft_suite: Option<SuiteSummary>,
+    /// The runs of each case of that suite, including its variations.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub situations: BTreeMap<String, u64>,
     /// What the next soak compares itself with.
@@ -196,13 +196,13 @@ pub struct Example {
     /// If it is an experiment, the seed and the scenario are those of the run that it repeats.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub experiment: Option<Experiment>,
-    /// For a fork: the scenario file that reproduces it, relative to the soak's directory.
+    /// For a steered run: the scenario file that reproduces it, relative to the soak's directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scenario: Option<PathBuf>,
     /// The content of that file.
     #[serde(skip)]
     pub branch: Option<Settings>,
-    /// The seed as reports show it. For a fork it also names the scenario file.
+    /// The seed as reports show it. For a steered run it also names the scenario file.
     #[serde(skip)]
     pub seed_text: String,
 }
@@ -288,6 +288,10 @@ impl GroupSummary {
         let kept = self.kept.as_ref().filter(|_| !self.is_threshold());
         let pages = shrunk.chain(names.filter_map(|it| Some(kept?.join(it))));
         pages.map(|it| folder.join(it)).find(|it| it.is_file())
+    }
+
+    pub fn can_be_shrunk(&self) -> bool {
+        crate::soak::schedule::shrinker::can_shrink(&self.signature)
     }
 
     /// Whether the failure is an exceeded threshold. Only soaks check thresholds.
@@ -427,7 +431,7 @@ impl Summary {
             known_source: tally.known().path.clone(),
             change: ChangeSummary::new(plan, tally, criteria, outcome),
             causes,
-            memory: comparison.memory,
+            memory: Memory { case_runs: case_runs(tally), ..comparison.memory },
             caveats: tally.caveats.clone(),
             ok: tally.ok,
             ok_under_faults: tally.ok_under_faults,
@@ -476,9 +480,7 @@ impl Summary {
             sequences: None,
             situations: tally.situations.clone(),
             functions: Arc::clone(&tally.code_coverage),
-            discovery: (tally.discoveries.as_ref()).map(|it| {
-                Discovery::new(it, tally.branches, plan.began_unix_ms, tally.last_unix_ms)
-            }),
+            raft_suite: SuiteSummary::new(plan, tally),
         }
     }
 
@@ -512,6 +514,13 @@ impl Summary {
         Some(format!("whitewater run {}{seed}", quoted(&scenario)))
     }
 
+    /// What the soak did with the Raft suite, if anything.
+    pub fn suite_headline(&self) -> Option<String> {
+        let (runs, cases) = (self.situations.values().sum(), self.situations.len() as u64);
+        let varied = || format!("{} varied {}", plural(runs, "run"), plural(cases, "case"));
+        self.raft_suite.as_ref().map(SuiteSummary::headline).or_else(|| (runs > 0).then(varied))
+    }
+
     /// Every run that the summary cites.
     pub fn examples(&self) -> impl Iterator<Item = &Example> {
         let patterns = self.groups.iter().flat_map(|it| &it.patterns).map(|it| &it.first);
@@ -525,6 +534,17 @@ impl Summary {
         text.push('\n');
         text
     }
+}
+
+/// The runs of each case in this soak and the earlier ones.
+fn case_runs(tally: &Tally) -> BTreeMap<String, u64> {
+    let mut all = tally.night.earlier.as_ref().map(|it| it.case_runs.clone()).unwrap_or_default();
+    let before = all.clone();
+    for (id, runs) in tally.cells.iter().flat_map(|cell| cell.cases.runs()) {
+        let sum = before.get(&id).map_or(runs, |it| it.saturating_add(runs));
+        all.entry(id).and_modify(|it| *it = sum.max(*it)).or_insert(sum);
+    }
+    all
 }
 
 fn stopped_early(plan: &Plan, runs: u64, state: State) -> Option<String> {

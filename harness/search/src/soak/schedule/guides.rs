@@ -1,5 +1,5 @@
-//! Holds the `Guide` of each configuration (cell) of a soak, which chooses runs from the results of
-//! earlier ones. What it has learned, its *corpus*, is saved for later soaks to continue from.
+//! Holds the `Chooser` of each configuration (cell) of a soak. The targeted tests that it has tried,
+//! its *corpus*, are saved for later soaks to continue from.
 //!
 //! A soak writes only its own folder, and reads those of others. Shards therefore need no locks.
 
@@ -7,96 +7,148 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use cluster::words::{plural, shown};
+use cluster::words::shown;
 use results::{Error, Settings, write_atomically};
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::json;
 
 use crate::executor::frontend::Frontend;
-use crate::guide::ledger::Coverage;
 use crate::guide::ledger::sequences::SequenceCoverage;
-use crate::guide::{Corpus, Guide, Search, guided};
+use crate::guide::ledger::{Coverage, Ledger};
+use crate::guide::{Chooser, Earlier, Search, guided};
 use crate::soak::merge;
 use crate::soak::plan::{Cell, Plan};
 use crate::soak::reports::summary::Summary;
+use crate::soak::tally::Tally;
 
+/// Version of a corpus file.
+const FORMAT: u32 = 1;
 /// The maximum size of a corpus file. A soak never writes a larger one.
 const FILE_BYTES_MAX: u64 = 256 << 20;
 
-/// The corpus file and the guide of each cell whose search is not random.
+/// The chooser of each cell, with its corpus file, relative to a soak's directory.
 pub struct Guides {
-    by_cell: BTreeMap<usize, CellGuide>,
-}
-
-struct CellGuide {
-    /// The corpus file, relative to a soak's directory.
-    file: PathBuf,
-    guide: Guide,
+    by_cell: Vec<(PathBuf, Chooser)>,
 }
 
 impl Guides {
-    /// Starts each guide with the newest corpus of its scenario from each shard below `sources`.
-    pub fn load(plan: &Plan, sources: &[PathBuf], frontend: &dyn Frontend) -> Guides {
+    /// Starts each cell with the newest corpus of its scenario from each shard below `sources`.
+    pub fn load(
+        plan: &Plan,
+        tally: &Tally,
+        sources: &[PathBuf],
+        frontend: &dyn Frontend,
+    ) -> Guides {
         let mut soaks: Vec<PathBuf> = Vec::new();
         for source in sources.iter().filter(|_| plan.searches().any(|it| it != Search::Random)) {
             match merge::find(std::slice::from_ref(source)) {
-                Ok(found) => soaks.extend(found),
+                Ok(found) => {
+                    let latest = found
+                        .iter()
+                        .filter(|it| is_earlier(it, plan))
+                        .max_by_key(|it| it.file_name());
+                    latest.into_iter().for_each(|it| note_states(it, frontend));
+                    soaks.extend(found);
+                }
                 Err(why) => frontend.note(&format!("no corpus from {why}")),
             }
         }
         // Newest first: directory names begin with a timestamp.
         soaks.sort_by(|a, b| b.file_name().cmp(&a.file_name()));
 
-        let guide = |cell: &usize| {
-            let scenario = plan.scenario(*cell);
-            let (search, own) = (plan.search_of(*cell), &plan.cells[*cell]);
-            let corpus = inherit(&soaks, own, search, plan, frontend);
-            let file = file_of(&own.scenario, search);
-            (*cell, CellGuide { file, guide: Guide::new(search, &scenario, corpus) })
+        let nights =
+            tally.night.earlier.as_ref().map(|it| it.case_runs.clone()).unwrap_or_default();
+        let guide = |(at, cell): (usize, &Cell)| {
+            let search = plan.search_plan(at);
+            let ledger = match search.search {
+                Search::Guided | Search::Random => Ledger::default(),
+                targeted => inherit(&soaks, cell, targeted, plan, frontend),
+            };
+            let earlier = Earlier { nights: nights.clone(), tonight: tally.cells[at].cases.runs() };
+            let chooser =
+                Chooser::resume(&search, ledger, &earlier, (plan.shard.number - 1, plan.shard.of));
+            (file_of(&cell.scenario, search.search), chooser)
         };
-        let cells = [&plan.guided, &plan.episodes, &plan.sequences].into_iter().flatten();
-        let cells = cells.filter(|cell| **cell < plan.cells.len());
-        let guides = Guides { by_cell: cells.map(guide).collect() };
-
-        let states: usize = guides.by_cell.values().map(|it| it.guide.corpus.size()).sum();
-        if states > 0 {
-            frontend
-                .step(&format!("continuing from a corpus of {}", plural(states as u64, "state")));
-        }
-        guides
+        Guides { by_cell: plan.cells.iter().enumerate().map(guide).collect() }
     }
 
     /// Adds the combinations that the ledgers of all cells cover.
     pub fn describe(&self, summary: Summary) -> Summary {
-        let guides =
-            self.by_cell.values().map(|it| &it.guide).filter(|it| !it.corpus.ledger.is_empty());
-        let sequences = guides.clone().map(|it| it.corpus.ledger.sequence_coverage());
-        let episodes = guides.filter(|it| it.search == Search::Episodes);
+        let choosers = self.by_cell.iter().map(|it| &it.1).filter(|it| !it.ledger.is_empty());
+        let sequences = choosers.clone().map(|it| it.ledger.sequence_coverage());
+        let episodes = choosers.filter(|it| it.search == Search::Episodes);
 
         Summary {
             sequences: sequences.reduce(SequenceCoverage::and).filter(|it| it.all > 0),
-            episodes: episodes.map(|it| it.corpus.ledger.coverage()).reduce(Coverage::and),
+            episodes: episodes.map(|it| it.ledger.coverage()).reduce(Coverage::and),
             ..summary
         }
     }
 
-    pub fn of(&mut self, cell: usize) -> Option<&mut Guide> {
-        self.by_cell.get_mut(&cell).map(|it| &mut it.guide)
+    pub fn of(&mut self, cell: usize) -> &mut Chooser {
+        &mut self.by_cell[cell].1
     }
 
     /// Writes the corpora into a soak's folder.
     ///
     /// # Errors
     /// [`Error::Io`].
-    pub fn save(&mut self, folder: &Path) -> Result<(), Error> {
-        let has_content = |it: &Corpus| it.size() > 0 || !it.ledger.is_empty();
-        let cells = self.by_cell.values_mut().filter(|it| has_content(&it.guide.corpus));
-        for CellGuide { file, guide } in cells {
+    pub fn save(&self, folder: &Path) -> Result<(), Error> {
+        for (file, Chooser { ledger, .. }) in
+            self.by_cell.iter().filter(|it| !it.1.ledger.is_empty())
+        {
             let path = folder.join(file);
             let dir = path.parent().unwrap_or(folder);
             let failed = |source| Error::Io { doing: "create", path: dir.to_owned(), source };
             fs::create_dir_all(dir).map_err(failed)?;
-            write_atomically(&path, &guide.corpus.encode())?;
+
+            let stored = json!({ "format": FORMAT, "corpus": { "ledger": ledger } });
+            write_atomically(&path, stored.to_string().as_bytes())?;
         }
         Ok(())
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Corpus {
+    ledger: Ledger,
+    /// What the guided search of 0.1 had reached.
+    states: BTreeMap<String, IgnoredAny>,
+}
+
+#[derive(Deserialize)]
+struct Stored<T> {
+    format: u32,
+    corpus: T,
+}
+
+impl Corpus {
+    fn read(path: &Path) -> Result<Corpus, String> {
+        if path.metadata().is_ok_and(|it| it.len() > FILE_BYTES_MAX) {
+            return Err(format!("it is larger than {} MiB", FILE_BYTES_MAX >> 20));
+        }
+        let bytes = fs::read(path).map_err(|error| error.to_string())?;
+
+        let text = |error: serde_json::Error| error.to_string();
+        match serde_json::from_slice::<Stored<IgnoredAny>>(&bytes).map_err(text)?.format {
+            FORMAT => Ok(serde_json::from_slice::<Stored<Corpus>>(&bytes).map_err(text)?.corpus),
+            other => Err(format!("corpus format {other}, but this version reads format {FORMAT}")),
+        }
+    }
+}
+
+fn is_earlier(soak: &Path, now: &Plan) -> bool {
+    Plan::read(&soak.join("plan.json")).is_ok_and(|it| it.began_unix_ms != now.began_unix_ms)
+}
+
+/// Tells a user who still passes the states of the guided search on that they have no effect.
+fn note_states(soak: &Path, frontend: &dyn Frontend) {
+    let mut files = fs::read_dir(soak.join("corpus")).into_iter().flatten().flatten();
+    if files.any(|file| Corpus::read(&file.path()).is_ok_and(|it| !it.states.is_empty())) {
+        let soak = shown(soak);
+        frontend.note(&format!("this version does not use the corpus of states in {soak}"));
     }
 }
 
@@ -118,8 +170,8 @@ fn inherit(
     search: Search,
     now: &Plan,
     frontend: &dyn Frontend,
-) -> Corpus {
-    let (mut corpus, mut shards) = (Corpus::default(), BTreeSet::new());
+) -> Ledger {
+    let (mut ledger, mut shards) = (Ledger::default(), BTreeSet::new());
     let mut misses = Vec::new();
     for soak in soaks {
         let Ok(plan) = Plan::read(&soak.join("plan.json")) else { continue };
@@ -131,7 +183,7 @@ fn inherit(
         let earlier = plan.cells.iter().filter(|it| cell.inherits(it));
         let mut paths =
             [cell].into_iter().chain(earlier).map(|it| soak.join(file_of(&it.scenario, search)));
-        let Some((size, path)) = paths.find_map(|it| Some((it.metadata().ok()?.len(), it))) else {
+        let Some(path) = paths.find(|it| it.exists()) else {
             let others =
                 plan.cells.iter().filter(|it| soak.join(file_of(&it.scenario, search)).exists());
             misses.extend(others.map(|it| cell.differences(it)));
@@ -142,13 +194,9 @@ fn inherit(
         if shards.contains(&shard) {
             continue;
         }
-        let bytes = match size > FILE_BYTES_MAX {
-            true => Err(format!("it is larger than {} MiB", FILE_BYTES_MAX >> 20)),
-            false => fs::read(&path).map_err(|error| error.to_string()),
-        };
-        match bytes.and_then(|it| Corpus::decode(&it)) {
+        match Corpus::read(&path) {
             Ok(earlier) => {
-                corpus.merge(earlier);
+                ledger.merge(earlier.ledger);
                 shards.insert(shard);
             }
             Err(why) => frontend.note(&format!("ignoring the corpus {}: {why}", shown(&path))),
@@ -159,5 +207,5 @@ fn inherit(
         let (name, keys) = (&cell.name, Vec::from_iter(keys).join(", "));
         frontend.note(&format!("{name}: starting a new corpus; the nearest one differs in {keys}"));
     }
-    corpus
+    ledger
 }

@@ -25,8 +25,7 @@ use crate::change::pairs::{Builds, Compared};
 use crate::executor::frontend::{Frontend, usage};
 use crate::executor::interrupts::Interrupts;
 use crate::executor::launcher::{Failure, Launcher, Unwatched, caught};
-use crate::guide::signals::Reached;
-use crate::guide::{self, Origin, Proposal};
+use crate::guide::{Lesson, Origin};
 use crate::run::{Finished, Prepared, Repeated, RunResult, UsageError};
 use crate::soak::criteria::Criteria;
 use crate::soak::plan::Plan;
@@ -102,7 +101,7 @@ pub enum Change {
 
 pub struct RunJob {
     pub place: Place,
-    pub proposal: Proposal,
+    pub origin: Origin,
     pub change: Change,
     pub syscalls_max: Option<u64>,
     /// Whether the base runs it too, even if it passes.
@@ -122,10 +121,10 @@ pub enum Job {
 /// A run that has ended.
 pub struct Ran {
     pub record: Record,
-    pub proposal: Proposal,
+    pub origin: Origin,
     /// `None` if it could not start.
     pub repeated: Option<Repeated>,
-    pub reached: Option<Reached>,
+    pub lesson: Lesson,
     pub features: Option<Features>,
     /// If it has findings that the base lacks.
     pub compared: Option<Compared>,
@@ -177,11 +176,11 @@ impl Job {
 impl RunJob {
     /// Makes the run below `running`, and reads its results.
     fn run(self, setup: &Setup<'_>, plan: &Plan, running: &Path) -> Ran {
-        let RunJob { mut place, proposal, change, syscalls_max, is_paired, garbage } = self;
+        let RunJob { mut place, origin, change, syscalls_max, is_paired, garbage } = self;
         garbage.into_iter().for_each(|it| _ = std::fs::remove_dir_all(it));
 
         let began = Instant::now();
-        let (mut reached, mut features, mut compared) = (None, None, None);
+        let (mut lesson, mut features, mut compared) = (Lesson::default(), None, None);
         let repeated = caught(|| {
             let scenario = match (change, &place.experiment) {
                 (Change::Steered(scenario), _) => Some(*scenario),
@@ -201,7 +200,7 @@ impl RunJob {
 
             let (prepared, mut watcher) = (measured.as_ref().unwrap_or(prepared), Unwatched);
             let interrupts = || setup.interrupts.receiver(place.run);
-            let run = prepared.repeat(proposal.origin.seed, 1, running, interrupts, &mut watcher);
+            let run = prepared.repeat(origin.seed, 1, running, interrupts, &mut watcher);
             let repeated = setup.runtime.block_on(run)?;
 
             let has_failed = |run: &&Finished| matches!(&run.result, RunResult::Judged(it) if matches!(it.verdict, Overall::Violation | Overall::Unknown));
@@ -210,8 +209,7 @@ impl RunJob {
                     setup.on_both(place.cell, prepared, running, |it| it.compare(run)).flatten();
             }
             if let Some(run) = repeated.runs.first().filter(|_| place.run < Record::FIRST_RETRY) {
-                let own = own.filter(|_| proposal.origin.situation.is_none());
-                reached = own.and_then(|own| guide::reached(run, &own));
+                lesson = Lesson::of(run, &origin, cell);
                 if let RunResult::Judged(verdict) = &run.result
                     && matches!(verdict.verdict, Overall::Valid | Overall::Violation)
                 {
@@ -223,12 +221,17 @@ impl RunJob {
 
         place.ended_unix_ms = machine::unix_ns() / 1_000_000;
         let mut record = match repeated.as_ref().map(|it| it.runs.first()) {
-            Ok(Some(finished)) => record_of(finished, place, &proposal.origin, plan.limits),
+            Ok(Some(finished)) => record_of(finished, place, &origin, plan.limits),
             Ok(None) => place.record(Overall::Unknown, String::new()),
             Err(Failure::Usage(UsageError(reason)) | Failure::Panic(reason)) => {
                 place.record(Overall::HarnessFailure, reason.clone())
             }
         };
+        if let Some(size) = lesson.unserved_size {
+            // The system never claimed to run with that many nodes.
+            record.suspicions.clear();
+            record.case_missed = Some(format!("a cluster of {size} nodes never served"));
+        }
         record.base = compared.as_ref().map(|it| BaseRun::of(it, is_paired));
         let compared = compared.filter(|_| record.verdict == Overall::Violation);
         record.suspects = compared.as_ref().map(|it| it.pair.suspects());
@@ -236,9 +239,9 @@ impl RunJob {
         Ran {
             record,
             compared,
-            proposal,
+            origin,
             repeated: repeated.ok(),
-            reached,
+            lesson,
             features,
             took: began.elapsed(),
         }
@@ -260,6 +263,7 @@ fn record_of(finished: &Finished, place: Place, origin: &Origin, limits: Thresho
     // Such a run has done all its work, but has tested as little.
     record.cut_short |= matches!(&finished.result, crate::run::RunResult::Judged(it) if crate::soak::tally::unexamined::is_most(it));
     record.cost_ms = observe::cost_ms(finished);
+    record.case_missed = origin.attempt.and_then(|_| finished.case_missed());
 
     if !record.causes.is_empty()
         && let Ok(manifest) = Manifest::read(&finished.run_dir.manifest())

@@ -12,7 +12,7 @@ pub mod observe;
 pub(crate) mod refusals;
 pub(crate) mod retries;
 pub(crate) mod shrinker;
-pub(crate) mod stages;
 pub(crate) mod strategy;
 pub(crate) mod suppression;
+pub(crate) mod templates;
 pub(crate) mod work_limit;

@@ -121,7 +121,7 @@ impl Place {
             refused: BTreeSet::new(),
             hang: None,
             suspicions: Vec::new(),
-            new_states: None,
+            case_missed: None,
             is_starved: false,
             base: None,
             cpu_ms: None,

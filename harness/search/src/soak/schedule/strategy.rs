@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use cluster::host::cpu_meter::CpuMeter;
 use cluster::host::machine;
 use engine::driver::storage;
+use judge::signature::RAFT_SUITE;
 use judge::triage::attribution::Standing;
 use judge::triage::origin::RunKind;
 use results::{Overall, RunDir, exit_code};
@@ -15,14 +16,13 @@ use super::attributions::{self, AttributionQueue, Clock, Phase};
 use super::experiments::{self, Experiments, Planned};
 use super::guides::Guides;
 use super::jobs::{Change, Job, Output, Ran, RunJob, Setup, Visited};
-use super::observe::{self, Place, Thresholds};
+use super::observe::{self, Place};
 use super::retries::Retries;
-use super::stages;
-use super::suppression;
+use super::{shrinker, suppression, templates};
 use crate::change::pairs::Compared;
 use crate::executor::capacity::{Gauge, Machine};
 use crate::executor::{self, Strategy};
-use crate::guide::{Origin, Proposal, Search};
+use crate::guide::{Allowance, Origin, Search, Turn};
 use crate::known::file::today;
 use crate::run::{FileStamps, RunResult, is_scripted, storage_problem};
 use crate::soak::criteria::Extent;
@@ -51,24 +51,15 @@ struct Build {
     version: String,
 }
 
-/// A run, and the faults or templates that it omits.
-struct NextRun {
-    proposal: Proposal,
-    omitted: Omitted,
-}
-
-impl NextRun {
-    fn unsuppressed(proposal: impl Into<Proposal>) -> NextRun {
-        NextRun { proposal: proposal.into(), omitted: Omitted::new() }
-    }
-}
-
 /// A soak in progress.
 struct Scheduler<'a, D> {
     setup: &'a Setup<'a>,
     store: Store,
     display: D,
     guides: Guides,
+    /// The time of the Raft suite, and the time that was left of the soak when this process began.
+    allowance: Allowance,
+    length: Option<Duration>,
     next_save: Instant,
     cpu: CpuMeter,
     /// The CPU time already attributed to records, in milliseconds.
@@ -126,6 +117,8 @@ pub fn run(
         store,
         display,
         guides,
+        allowance: Allowance::default(),
+        length: setup.left(),
         next_save: Instant::now() + REPORT_EVERY,
         cpu: CpuMeter::start(),
         cpu_recorded: 0,
@@ -175,10 +168,8 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         while !self.is_shrinking
             && let Some(failure) = self.failures.pop_front()
         {
-            // A run that only crossed a threshold cannot be shrunk, because `shrink` does not check
-            // thresholds.
-            let is_threshold = Thresholds::NAMES.contains(&failure.signature.check());
-            if self.setup.shrinker.is_enabled() && !is_threshold && plan.base.is_none() {
+            let is_shrinkable = shrinker::can_shrink(&failure.signature);
+            if self.setup.shrinker.is_enabled() && is_shrinkable && plan.base.is_none() {
                 self.is_shrinking = true;
                 let backend = self.setup.prepared[plan.cell_of(failure.run)].backend();
                 let earlier = self.store.shrunk_signatures(failure.run);
@@ -225,23 +216,22 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         let cell = plan.cell_of(run);
 
         let place = self.place(run, cell, seed);
-        let NextRun { proposal, omitted } = match rerun {
-            Some(_) => NextRun::unsuppressed(origin),
-            None => self.propose(run, origin),
-        };
+        let mut origin = if rerun.is_some() { origin } else { self.choose(run) };
+        let omitted =
+            if rerun.is_some() { Omitted::new() } else { self.suppress(cell, &mut origin) };
 
         // A rerun has to be decided, whatever it costs.
-        let syscalls_max = self.syscalls_max(cell, &proposal.origin).filter(|_| rerun.is_none());
+        let syscalls_max = self.syscalls_max(cell, &origin).filter(|_| rerun.is_none());
 
         let plan = self.store.plan();
         let is_plain = plan.search_of(cell) == Search::Random
             && !plan.profiles.contains_key(&cell)
-            && proposal.origin == Origin::fresh(seed);
+            && origin == Origin::fresh(seed);
         let change = match is_plain {
             true => Change::None,
-            false => Change::Steered(Box::new(proposal.origin.of(&plan.scenario(cell)))),
+            false => Change::Steered(Box::new(origin.of(&plan.scenario(cell)))),
         };
-        Some(self.start(Place { omitted, ..place }, proposal, change, syscalls_max))
+        Some(self.start(Place { omitted, ..place }, origin, change, syscalls_max))
     }
 
     fn observe(&mut self, output: Output) {
@@ -269,6 +259,7 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
             Output::Run(mut ran) => {
                 self.running -= 1;
                 self.attributions.of_runs += ran.took;
+                self.allowance.end(is_planned_case(ran.record.run, &ran.origin), ran.took);
                 self.extra.take_if(|it| *it == ran.record.run);
                 self.experiments.add_time(ran.record.experiment.as_ref(), ran.took);
                 if let Some(gauge) = self.gauge.take() {
@@ -358,22 +349,20 @@ impl<D> Scheduler<'_, D> {
     fn start(
         &mut self,
         place: Place,
-        proposal: Proposal,
+        origin: Origin,
         change: Change,
         syscalls_max: Option<u64>,
     ) -> Job {
         self.running += 1;
         let garbage = std::mem::take(&mut self.garbage);
+        self.allowance.begin(is_planned_case(place.run, &origin));
 
-        // A fork starts from a state of the candidate, so it gives the base no equal chance.
-        let suspicions =
-            self.store.tally().suspicions.as_ref().filter(|_| proposal.origin.branches.is_empty());
-        let is_paired = suspicions.is_some_and(|it| {
+        let is_paired = self.store.tally().suspicions.as_ref().is_some_and(|it| {
             let is_open =
                 it.has(Standing::Doubt) || it.has(Standing::Lead) || it.base_problem().is_some();
             self.phase == Phase::Opening || is_open || !it.has_base_run(place.cell)
         });
-        Job::Run(Box::new(RunJob { place, proposal, change, syscalls_max, is_paired, garbage }))
+        Job::Run(Box::new(RunJob { place, origin, change, syscalls_max, is_paired, garbage }))
     }
 
     fn experiment(&mut self, is_last: bool) -> Option<Job> {
@@ -389,7 +378,7 @@ impl<D> Scheduler<'_, D> {
 
         let place = Place { experiment: Some(experiment), ..self.place(run, cell, origin.seed) };
         let syscalls_max = self.syscalls_max(cell, &origin);
-        Some(self.start(place, origin.into(), Change::Repeats(folder), syscalls_max))
+        Some(self.start(place, origin, Change::Repeats(folder), syscalls_max))
     }
 
     /// Holds a failed run for attributions or experiments, or else has its directory deleted.
@@ -405,7 +394,9 @@ impl<D> Scheduler<'_, D> {
             return self.attributions.offer(record.run, compared, suspicions);
         }
 
-        let is_original_failure = !record.causes.is_empty() && record.experiment.is_none();
+        // An experiment changes the script, and so has no expectation of a case.
+        let is_original_failure = record.causes.iter().any(|it| !it.signature.is_of(RAFT_SUITE))
+            && record.experiment.is_none();
         let has_experiments = self.setup.shrinker.is_enabled() && self.setup.bases.is_empty();
         if !is_original_failure || !has_experiments {
             return self.garbage.push(run.path().to_owned());
@@ -416,52 +407,36 @@ impl<D> Scheduler<'_, D> {
         self.garbage.extend(self.experiments.offer(record, kept.unwrap_or(run.path().to_owned())));
     }
 
-    /// Chooses a run. `fresh` is the run without a search.
-    fn propose(&mut self, run: u64, fresh: Origin) -> NextRun {
-        let (plan, seed) = (self.store.plan(), fresh.seed);
+    fn choose(&mut self, run: u64) -> Origin {
+        let plan = self.store.plan();
         let (cell, index) = (plan.cell_of(run), run / plan.cells.len() as u64);
-        let prepared = &self.setup.prepared[cell];
-        let is_free = !is_scripted(prepared.scenario()) && plan.search_of(cell) != Search::Guided;
-        if is_free && stages::has_only_rounds(prepared, index) {
-            return NextRun::unsuppressed(Origin { stage: Some(RunKind::Rounds), ..fresh });
-        }
-        let Some(api) = prepared.api().filter(|_| is_free) else {
-            return self.propose_faults(run, fresh);
+        let time = self.length.map(|it| it.saturating_mul(self.workers as u32));
+        let turn = Turn {
+            prepared: &self.setup.prepared[cell],
+            seed: plan.seed_of(run),
+            index,
+            index_in_shard: index / plan.shard.of,
+            has_room_for_cases: self.allowance.has_room(time, plan.shard_runs()),
         };
-
-        let NextRun { mut proposal, mut omitted } = match stages::stage(prepared, api, index, seed)
-        {
-            None => self.propose_faults(run, fresh),
-            stage => NextRun::unsuppressed(Origin { stage, ..fresh }),
-        };
-        let suppressed = stages::suppressed(self.store.tally(), api, cell, seed);
-        proposal.origin.damped = suppressed.values().cloned().collect();
-        proposal.origin.damped.extend(stages::futile_groups(self.store.tally(), api, cell, seed));
-        omitted.extend(suppressed);
-        NextRun { proposal, omitted }
+        self.guides.of(cell).choose(&turn)
     }
 
-    /// A run with faults, and those that it omits.
-    fn propose_faults(&mut self, run: u64, fresh: Origin) -> NextRun {
-        if let situation @ Some(_) = self.store.plan().situation_of(run) {
-            return NextRun::unsuppressed(Origin { situation, ..fresh });
-        }
+    /// Takes from a run what frequent failures need, so that those do not hide others.
+    fn suppress(&self, cell: usize, origin: &mut Origin) -> Omitted {
+        let (tally, prepared) = (self.store.tally(), &self.setup.prepared[cell]);
+        let (search, mut omitted) = (self.store.plan().search_of(cell), Omitted::new());
 
-        let cell = self.store.plan().cell_of(run);
-        let is_plain =
-            self.phase == Phase::Opening && self.store.plan().search_of(cell) == Search::Guided;
-        let Some(guide) = self.guides.of(cell).filter(|_| !is_plain) else {
-            return NextRun::unsuppressed(fresh);
-        };
-        let mut proposal = guide.propose(fresh.seed);
-        if proposal.origin != fresh || self.store.plan().search_of(cell) == Search::Guided {
-            return NextRun::unsuppressed(proposal);
+        if origin.is_fresh() && matches!(search, Search::Sequences | Search::Episodes) {
+            omitted = suppression::omitted(tally, cell, origin.seed, prepared.drawn_kinds());
+            origin.omitted = omitted.values().cloned().collect();
         }
-
-        let drawn = self.setup.prepared[cell].drawn_kinds();
-        let omitted = suppression::omitted(self.store.tally(), cell, fresh.seed, drawn);
-        proposal.origin.omitted = omitted.values().cloned().collect();
-        NextRun { proposal, omitted }
+        if let Some(api) = prepared.api().filter(|_| !is_scripted(prepared.scenario())) {
+            let suppressed = templates::suppressed(tally, api, cell, origin.seed);
+            origin.damped = suppressed.values().cloned().collect();
+            origin.damped.extend(templates::futile_groups(tally, api, cell, origin.seed));
+            omitted.extend(suppressed);
+        }
+        omitted
     }
 
     fn cancel(&mut self) {
@@ -535,7 +510,7 @@ impl<D> Scheduler<'_, D> {
         self.reruns = self.store.tally().pending_reruns(today());
     }
 
-    fn record(&mut self, Ran { mut record, proposal, repeated, reached, compared, .. }: Ran) {
+    fn record(&mut self, Ran { mut record, origin, repeated, lesson, compared, .. }: Ran) {
         let (run, limits) = (record.run, self.store.plan().limits);
         let problem = storage_problem(repeated.as_ref(), self.store.folder());
         if repeated.as_ref().is_some_and(|it| it.runs.is_empty()) {
@@ -567,17 +542,18 @@ impl<D> Scheduler<'_, D> {
             record.is_starved =
                 if lacks_faults { plan.draws_pace(record.cell) } else { lacks_successes };
 
-            record.is_steered = proposal.origin != Origin::fresh(record.seed);
-            if record.is_retry() {
-                record.origin = record.is_steered.then_some(proposal.origin);
-            } else {
-                let guide = self.guides.of(record.cell);
-                record.new_states = guide.and_then(|it| it.learn(&proposal, reached.as_ref()));
-                // The episodes of a valid run are not worth their space in the log.
-                let is_cited = record.verdict != Overall::Valid && record.is_steered;
-                let is_short = |it: &Origin| !it.branches.is_empty() || it.situation.is_some();
-                record.origin = Some(proposal.origin).filter(|it| is_short(it) || is_cited);
+            record.is_steered = origin != Origin::fresh(record.seed);
+            if !record.is_retry() {
+                self.guides.of(record.cell).learn(
+                    &origin,
+                    &lesson,
+                    &self.setup.prepared[record.cell],
+                );
             }
+            // The episodes of a valid run are not worth their space in the log.
+            let is_cited = record.is_retry() || record.verdict != Overall::Valid;
+            record.origin =
+                (record.is_steered && is_cited || origin.situation.is_some()).then_some(origin);
 
             let is_current = self.store.tally().night.is_current(record.cell, &record.system);
             let kinds = self.store.tally().groups.len();
@@ -626,6 +602,11 @@ impl<D> Scheduler<'_, D> {
             self.stop(exit_code::HARNESS_FAILURE, problem);
         }
     }
+}
+
+/// Whether a run takes the time of the Raft suite. Retries and experiments have their own.
+fn is_planned_case(run: u64, origin: &Origin) -> bool {
+    run < Record::FIRST_RETRY && origin.situation.is_some()
 }
 
 /// The reason to abort the soak, if further runs would be useless.

@@ -77,15 +77,15 @@ pub struct Record {
     pub run: u64,
     pub cell: usize,
     pub seed: u64,
-    /// For a fork, and for a run of episodes that is not valid: what reproduces it.
+    /// For a case of the Raft suite, and for a steered run that is not valid: what reproduces it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub origin: Option<Origin>,
     /// Whether earlier runs had an influence on its scenario. It is then no sample of a failure's rate.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_steered: bool,
-    /// The number of states that no earlier run reached; `None` outside the guided search.
+    /// For a run of a case of the Raft suite: why it has not tested the situation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub new_states: Option<u64>,
+    pub case_missed: Option<String>,
     /// Whether the search drew the profile, and too few operations succeeded or no fault took effect.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_starved: bool,

@@ -6,6 +6,7 @@ use judge::signature::Signature;
 use judge::triage::statistics::Counts;
 use results::Overall;
 
+use super::cases::Cases;
 use super::ineffective::Ineffective;
 use crate::soak::schedule::refusals::Refusals;
 use crate::soak::schedule::work_limit::WorkLimit;
@@ -37,6 +38,7 @@ pub struct CellTally {
     /// By frequent failure and by fault: the runs that omitted it.
     pub omitted: BTreeMap<Omission, u64>,
     pub refusals: Refusals,
+    pub cases: Cases,
     /// By check.
     pub violated: BTreeMap<String, CheckTally>,
     /// By check: the runs in which it was undecided.

@@ -27,12 +27,13 @@ pub struct FirstRun {
 }
 
 impl FirstRun {
-    /// The seed as reports show it. A fork also needs its scenario file.
+    /// The seed as reports show it. A steered run also needs its scenario file.
     pub fn seed_text(&self) -> String {
-        match self.origin.as_ref().zip(self.scenario()) {
-            Some((origin, path)) => format!("{} and {}", origin.seed, path.display()),
-            None => self.seed.to_string(),
-        }
+        let Some((origin, path)) = self.origin.as_ref().zip(self.scenario()) else {
+            return self.seed.to_string();
+        };
+        let case = origin.situation.as_ref().map(|id| format!(", from the case {id}"));
+        format!("{} and {}{}", origin.seed, path.display(), case.unwrap_or_default())
     }
 
     /// For a run that a search steered: the scenario file that reproduces it, relative to the soak's directory.

@@ -21,7 +21,7 @@ const RUNS_PER_STARVED_RUN: u64 = 4;
 /// Counts how often each fault group took effect, for one cell and one version of the system.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Ineffective {
-    /// Runs from a fresh seed. Forks are not counted, because they repeat their parent's faults.
+    /// Runs from a fresh seed. A steered run does not draw all faults, so it is not counted.
     runs: u64,
     starved: u64,
     /// The vacuous runs of the base; `None` without `--base`.

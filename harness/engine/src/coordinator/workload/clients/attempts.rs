@@ -288,7 +288,23 @@ impl Clients {
                 self.plan.rerouted(&current.operation, other, true, &self.excluded, &mut draw);
         }
         let factor = if self.plan.has_command_lines { limits::COMMAND_BACKOFF } else { 1 };
-        let until = now.saturating_add(ms(draw.range(limits::RETRY_PAUSE_MS) * backoff * factor));
-        current.stage = Stage::BackingOff { until, why };
+        let prompt = ms(draw.range(limits::RETRY_PAUSE_MS) * backoff * factor);
+        current.back_offs += 1;
+        let doublings = current.back_offs.saturating_sub(limits::PROMPT_BACK_OFFS);
+        let doubled = prompt.saturating_mul(2_u64.saturating_pow(doublings));
+        let pause = doubled.min(self.timeout / limits::BACK_OFF_DIVISOR).max(prompt);
+        current.stage = Stage::BackingOff { until: now.saturating_add(pause), why };
+    }
+
+    /// Ends the long back-offs after a heal or an election. Many bugs show only to the first requests
+    /// after those.
+    pub fn retry_promptly(&mut self, now: Nanos) {
+        for current in self.clients.iter_mut().filter_map(|it| it.current.as_mut()) {
+            if std::mem::take(&mut current.back_offs) > limits::PROMPT_BACK_OFFS
+                && let Stage::BackingOff { until, .. } = &mut current.stage
+            {
+                *until = now.min(*until);
+            }
+        }
     }
 }

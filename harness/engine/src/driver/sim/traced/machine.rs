@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use cluster::host::guardian::ExitStatus;
 use cluster::host::scratch::Scratch;
 use cluster::host::stop_signal::StopSignal;
-use cluster::nemesis::schedule::heuristics::Heuristic;
 use cluster::net::{
     Arrival, Delivery, Endpoint, FaultCounters, FaultId, Link, MessageRecord, Piece, Router,
     RouterConfig,
@@ -34,7 +33,6 @@ use super::client::{Asked, ClientProgram};
 use super::limits;
 use super::pipes::Stdio;
 use super::segment::{Hosts, Segment, Wire};
-use super::sightings::Sightings;
 use super::site_requests::SiteRequests;
 use super::tap::{Frame, Tap};
 use super::{outside, power_loss};
@@ -118,8 +116,6 @@ pub struct Traced {
     /// The client name under which the harness sends health checks.
     pub(super) harness: NodeId,
     tap: Tap,
-    /// Present with the heuristic `feedback`.
-    sightings: Option<Sightings>,
     pub(super) sites: SiteRequests,
     pub(super) thread_dumps: ThreadDumps,
     /// The open TCP streams that the decoder sees, by connection and receiving side.
@@ -175,8 +171,6 @@ impl Traced {
     ) -> Result<Self, DriveError> {
         let (seed, draws, read) = (setup.plan.seed, setup.traced_draws(), setup.plan.probe());
         let disk_model = setup.disk_model;
-        let sightings =
-            setup.plan.faults.heuristics.has(Heuristic::Feedback).then(Sightings::default);
         let sites = SiteRequests::new(&setup.plan, &setup.launcher);
         let stdio = Stdio::of(&setup);
         let sim = Sim::new(setup, messages, "programs")?;
@@ -275,7 +269,6 @@ impl Traced {
             command_connections: BTreeMap::new(),
             tap: Tap::new(&launcher.system, launcher.nodes.clone(), harness.clone()),
             harness,
-            sightings,
             sites,
             thread_dumps: ThreadDumps::default(),
             tails: Vec::new(),
@@ -307,18 +300,6 @@ impl Traced {
             return Ok(());
         }
         self.sim.now = self.machine.now().max(before);
-
-        if let Some(sightings) = &mut self.sightings
-            && self.sim.coordinator.is_under_faults()
-        {
-            for point in self.machine.take_crash_points() {
-                let node = self.nodes.get(point.host);
-                node.into_iter().for_each(|node| sightings.file(before, &node.id, &point));
-            }
-            for (host, site) in self.machine.take_first_hits() {
-                sightings.site(before, &self.nodes[host].id, &site.name);
-            }
-        }
 
         let mut decoded = self.observe(&outputs).into_iter();
         self.report_disk_hits();
@@ -632,10 +613,6 @@ impl Traced {
             (&mut self.sim.transcript, self.machine.take_journal())
         {
             transcript.take_journal(journal);
-        }
-        if let Some(sightings) = &self.sightings {
-            let run = &self.sim.launcher.run_dir;
-            self.sim.records.write(|_| results::coverage_events::write(run, &sightings.noted));
         }
         self.record_sites();
 

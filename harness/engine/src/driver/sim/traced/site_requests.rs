@@ -10,10 +10,10 @@ use std::path::Path;
 use cluster::nemesis::episode;
 use cluster::nemesis::kinds::stall;
 use cluster::system::cache;
-use results::coverage_events::template;
 use tracer::{Machine, SiteWatch};
 
 use super::limits::FOLDER;
+use super::path_template::template;
 use crate::coordinator::Plan;
 use crate::coordinator::Schedule;
 use crate::driver::Launcher;

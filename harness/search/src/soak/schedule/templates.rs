@@ -1,62 +1,20 @@
-//! Chooses the kind of each run in a soak of the workload `api` or of the SQL client.
+//! Chooses the command templates that a run of the workload `api` omits.
 //!
-//! Most differences between replicas need no fault and are soon overwritten, so *dense* runs, with
-//! a high rate of commands and no faults, come first. Restarts and operator actions follow, and
-//! then all faults. The earlier stages keep a share of the later runs.
-//!
-//! A command template that seems to cause a frequent failure is omitted from most runs (*suppressed*),
-//! so that this failure does not hide others.
+//! A template that seems to cause a frequent failure is omitted from most runs (*suppressed*), so
+//! that this failure does not hide others.
 
 use cluster::system::api::Api;
-use judge::triage::origin::RunKind;
 use workloads::random::Stream;
 
-use crate::run::Prepared;
+use crate::guide::RUNS_PER_GROUP;
 use crate::soak::store::log::Omitted;
 use crate::soak::tally::Tally;
 
-/// The length of each of the first two stages is this many runs for each group, and two more.
-const RUNS_PER_GROUP: u64 = 2;
-/// The stages of later runs. `None` has all faults.
-const MIX: [Option<RunKind>; 5] = [
-    Some(RunKind::Dense),
-    Some(RunKind::Dense),
-    Some(RunKind::Dense),
-    Some(RunKind::Recoveries),
-    None,
-];
-/// Dense runs soon stop finding anything new, so after this many lengths of a stage they give way.
-const LATE: u64 = 10;
-const LATE_MIX: [Option<RunKind>; 5] =
-    [Some(RunKind::Dense), Some(RunKind::Recoveries), None, None, None];
 /// A failure is suppressed once this many runs have it, in this share of the runs.
 const FAILURES_MIN: u64 = 3;
 const SUPPRESSED_SHARE: f64 = 0.75;
 /// The share of runs that may still draw a group that never succeeds.
 const RETRY_SHARE: f64 = 0.05;
-
-/// The stage of a cell's run with this index. Faults that the user has selected get every run.
-pub fn stage(prepared: &Prepared, api: &Api, index: u64, seed: u64) -> Option<RunKind> {
-    let mut draw = Stream::new(seed, "stage").at(0);
-    let stage = match index / (RUNS_PER_GROUP * api.groups().len() as u64 + 2) {
-        _ if !cluster::nemesis::are_all(&prepared.scenario().faults) => None,
-        0 => Some(RunKind::Dense),
-        1 => Some(RunKind::Recoveries),
-        2..LATE => *draw.pick(&MIX)?,
-        LATE.. => *draw.pick(&LATE_MIX)?,
-    };
-
-    // Without faults, a single node has nothing to be compared with.
-    stage.map(|it| if prepared.scenario().nodes > 1 { it } else { RunKind::Recoveries })
-}
-
-/// Whether a run of the SQL client with this index has nothing but rounds, and no faults. Every
-/// second run does at first, and later every fourth.
-pub fn has_only_rounds(prepared: &Prepared, index: u64) -> bool {
-    let faults = &prepared.scenario().faults;
-    let is_open = cluster::nemesis::are_all(faults) || *faults == ["none"];
-    prepared.has_rounds() && is_open && index % if index < 4 * LATE { 2 } else { 4 } == 1
-}
 
 /// For each frequent failure, the template that most often was in its last burst. A wrong choice
 /// corrects itself, because the failure then recurs with the others.
