@@ -21,10 +21,8 @@ BUGS = """vote-by-last-index late-answer-bumps-term old-answers-count rollback-a
 boot-demands-commit commit-ahead-of-log damage-believed purged-prev-is-conflict old-snapshot-installed
 snapshot-without-membership sessions-not-in-snapshot membership-not-rolled-back membership-before-own-commit
 membership-when-applied learner-refuses-vote lease-outlives-leadership lease-during-transfer read-answer-lost""".split()
-# `rolling-crashes` and `crash-points` have no effect in protocol lockstep.
-HEURISTICS = """focus moments consequences joins early-heal leader-bias halts action-crash rush follow-ups aim lulls
-feedback strikes states""".split()
-NEED_FEEDBACK = {"strikes", "states"}
+# `rolling-crashes` has no effect in protocol lockstep.
+HEURISTICS = """focus moments consequences joins early-heal leader-bias halts action-crash rush follow-ups aim lulls""".split()
 OFF_SHARE = 0.25
 
 
@@ -104,7 +102,7 @@ def main() -> None:
     results = {it["bug"]: it for it in lines}
     trials = []
     for name, (bug, off) in planned.items():
-        active = {bug, *arguments.heuristics} - set(off) - (NEED_FEEDBACK if "feedback" in off else set())
+        active = {bug, *arguments.heuristics} - set(off)
         trials.append(Trial(active, results[name]["cpu_s"], bool(results[name]["checks"])))
     print("| heuristic | finds per CPU second, on to off | ± 2 standard errors |\n|---|---|---|")
     for name, (factor, error) in fit(trials, arguments.heuristics).items():

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Soaks the current release of each built-in product and library, and prints a table.
 
-Each soak continues the corpus of the previous one in DIRECTORY, and an interrupted one resumes. Without --for,
+Each soak continues from the previous one in DIRECTORY, and an interrupted one resumes. Without --for,
 nothing runs. Exit code 1: a soak did not start, or whitewater failed. To shard, give each machine other
 names or another directory, and copy the results together.
 """

@@ -2,7 +2,8 @@
 """Records failures, keeps only their histories, and compares `reproduce` with plain seeds in CPU time.
 
 The failures are those of seeded bugs, of mutants of etcd's raft and of products. A search uses other seeds than
-the recording, so other nodes lead. The same command resumes.
+the recording, so other nodes lead. Plain seeds are the ordinary runs of a soak. Both sides have the same CPU time, and
+must find the history's anomaly or a violation that explains it. The same command resumes.
 """
 
 import argparse
@@ -26,6 +27,11 @@ SYSTEMS = {
     "primary.toml": 'client.nodes = ["primary"]\n' + REDIS,
 }
 MUTANTS = "mutants/system.toml"
+GUIDED = "all,no-consequences,no-lulls"  # The heuristics of a soak in protocol lockstep.
+WALL_FACTOR = 1.5
+# By the start of an anomaly's name, the violations that explain it: see docs/internals/triage.md#the-same-anomaly.
+EXPLANATIONS = {"lost-": "leader-completeness|state-machine-safety|truncated-commit", "stale-read": "read-safety",
+                "dirty-read": "state-machine-safety", "duplicate": "exactly-once"}
 
 
 @dataclass
@@ -126,19 +132,19 @@ class Series:
         name = str(self.directory / name) if name.endswith(".toml") else name
         return output(self.whitewater, verb, "--system", name, *more, *flags, "--out", self.out)
 
-    def run(self, seed: int, *flags: str) -> tuple[bool, float]:
-        """Whether a run has the anomaly, and its CPU seconds."""
+    def run(self, seed: int, *flags: str) -> tuple[str, float]:
+        """The signatures of a run, and its CPU seconds."""
         shutil.rmtree(self.out, ignore_errors=True)
         limits = f"--seed {seed} --wall-limit {max(self.limit, 60) if 'tcp' in flags else self.limit}s".split()
         stats = self.command("run", self.case.system, *self.case.test.split(), *flags, *limits)["stats"]
-        return bool(re.search(self.case.signature, str(stats.get("signatures")))), stats["cpu_ms"] / 1000
+        return str(stats.get("signatures")), stats["cpu_ms"] / 1000
 
     def record(self) -> dict[str, Any]:
         case, script, run = self.case, self.history.with_suffix(".toml"), Path(self.out, "latest")
         is_report = case.signature.startswith("watch")
         for seed in range(1, 301):
             script.write_text(etcd_traffic(seed, progress="bookmarkable" in case.signature) if is_report else "")
-            if not self.run(seed, str(script), *case.recording.split())[0]:
+            if not re.search(case.signature, self.run(seed, str(script), *case.recording.split())[0]):
                 continue
 
             self.history.mkdir(exist_ok=True)
@@ -153,15 +159,29 @@ class Series:
         raise SystemExit(f"{self.name}: no run failed")
 
     def reproduce(self, system: str, seed: int, *flags: str) -> dict[str, Any]:
-        limits = f"--seed {seed} --jobs 1 --budget {self.limit}s --shrink 0s".split()
-        return dict(self.command("reproduce", system, str(self.case.public or self.history), *limits, *flags))
+        # `--budget` is wall-clock time, so `row` applies the limit on CPU time.
+        limits = f"--seed {seed} --jobs 1 --budget {int(WALL_FACTOR * self.limit)}s --shrink 0s".split()
+        found = self.command("reproduce", system, str(self.case.public or self.history), *limits, *flags)
+        return {**found, "is_found": bool(found["same_kind"])}
 
-    def plain(self, seed: int) -> dict[str, Any]:
-        found, total = False, 0.0
-        while not found and total < self.limit:
-            found, seconds = self.run(seed, "--mode", "lockstep")
+    def plain(self, seed: int, wanted: list[dict[str, Any]]) -> dict[str, Any]:
+        names = {name for anomaly in wanted for name in anomaly["names"]}
+        causes = [cause for name, cause in EXPLANATIONS.items() if any(it.startswith(name) for it in names)]
+        total, heuristics = 0.0, ["--heuristics", GUIDED] * self.case.system.startswith(("raft", "etcd-raft", MUTANTS))
+        while total < self.limit:
+            signatures, seconds = self.run(seed, "--mode", "lockstep", *heuristics)
             seed, total = seed + 1, total + seconds
-        return {"same_kind": found, "cpu_seconds": total}
+            if any(re.search(it, signatures) for it in causes) or self.has_anomaly(signatures, names):
+                return {"is_found": True, "cpu_seconds": total}
+        return {"is_found": False, "cpu_seconds": total}
+
+    def has_anomaly(self, signatures: str, names: set[str]) -> bool:
+        """Whether `reproduce` gives the latest run's history one of these names. It prints them before its search."""
+        if not re.search(self.case.signature, signatures):
+            return False
+        history = shutil.copy(Path(self.out, "latest/history.jsonl"), self.directory / "plain.jsonl")
+        named = self.command("reproduce", self.case.safe, str(history), "--budget", "1ms", "--shrink", "0s")["wanted"]
+        return not names or any(names & set(it["names"]) for it in named)
 
     def row(self, trials: int) -> Result:
         """Prints the case's row. A miss counts as the limit."""
@@ -170,12 +190,12 @@ class Series:
             cached(self.history.with_suffix(".json"), self.record)
 
         searches = [cached(self.history.with_suffix(f".search.{it}"), partial(self.reproduce, case.system, it)) for it in seeds]
-        plains = [cached(self.history.with_suffix(f".plain.{it}"), partial(self.plain, it)) for it in seeds]
+        plains = [cached(self.history.with_suffix(f".plain.{it}"), partial(self.plain, it, searches[0]["wanted"])) for it in seeds]
         safe = cached(self.history.with_suffix(".safe"), partial(self.reproduce, case.safe, seeds[0], "--runs", "5"))
 
-        times = [[min(it["cpu_seconds"], self.limit) if it["same_kind"] else self.limit for it in series] for series in (searches, plains)]
+        times = [[min(it["cpu_seconds"], self.limit) if it["is_found"] else self.limit for it in series] for series in (searches, plains)]
         cells = [", ".join(f"{it:.1f}" if it < self.limit else f">{self.limit}" for it in series) for series in times]
-        control = {True: "REPRODUCED", False: "another anomaly", None: "none"}[safe["same_kind"]]
+        control = "REPRODUCED" if safe["is_found"] else "another anomaly" if safe["found"] else "none"
         print(f"| `{self.name}` | {'yes' if case.has_nemesis else 'no'} | {' | '.join(cells)} | {control} in {safe['runs']} runs |", flush=True)
 
         search, plain = map(statistics.median, times)
@@ -208,7 +228,8 @@ def main() -> None:
         results = [it.row(arguments.trials) for it in series]
 
     found, speedup = sum(it.is_found for it in results), statistics.median(it.speedup for it in results)
-    print(f"\n`reproduce` found {found} of {len(results)}. At the median, it is {speedup:.1f} times as fast.")
+    worst = min(it.speedup for it in results)
+    print(f"\n`reproduce` found {found} of {len(results)}. At the median, it is {speedup:.1f} times as fast, and at worst {worst:.1f} times.")
 
 
 if __name__ == "__main__":
