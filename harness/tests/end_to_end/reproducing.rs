@@ -28,7 +28,6 @@ fn a_jepsen_history_becomes_a_run_that_replays_and_exports_its_faults() {
     let found = scene.whitewater(args).expect(VIOLATION).json();
     assert!(found["same_kind"] == true && found["nodes"] == 3 && found["faults"] == 1, "{found}");
     assert!(found["untranslated"].to_string().contains("bitflip"), "{found}");
-    let run = scene.only_run("out");
     let again = scene.whitewater("replay out/latest --out again --format json");
     assert_eq!(again.expect(VIOLATION).json()["same"], true);
     let refused = scene.whitewater("replay out/latest --nodes 5").expect(USAGE);
@@ -37,7 +36,12 @@ fn a_jepsen_history_becomes_a_run_that_replays_and_exports_its_faults() {
     assert!(refused.words().contains("`whitewater replay`"), "{refused}");
     scene.whitewater("reproduce nowhere").expect(USAGE);
 
-    scene.whitewater("export out/latest --format edn --out history.edn").expect(VALID);
+    // That search may end at the cause, but the export needs a stale read that a client saw.
+    scene.file("stale.edn", include_str!("../../../docs/examples/stale-read.edn"));
+    let args = "reproduce stale.edn --bug read-without-quorum --jobs 1 --budget 10m --shrink 0s";
+    scene.whitewater(&format!("{args} --out seen")).expect(VIOLATION);
+    let run = scene.only_run("seen");
+    scene.whitewater("export seen/latest --format edn --out history.edn").expect(VALID);
     let correct = scene.whitewater("replay history.edn --repeat 2 --out none --format json");
     let correct = correct.expect(UNKNOWN).json();
     let faults = std::fs::read_to_string(run.join("faults.jsonl")).unwrap();
