@@ -30,8 +30,8 @@ MUTANTS = "mutants/system.toml"
 GUIDED = "all,no-consequences,no-lulls"  # The heuristics of a soak in protocol lockstep.
 WALL_FACTOR = 1.5
 # By the start of an anomaly's name, the violations that explain it: see docs/internals/triage.md#the-same-anomaly.
-EXPLANATIONS = {"lost-": "leader-completeness|state-machine-safety|truncated-commit", "stale-read": "read-safety",
-                "dirty-read": "state-machine-safety", "duplicate": "exactly-once"}
+EXPLANATIONS = {"lost-": "missing-entry|state-machine-safety: different|truncated-commit", "stale-read": "read-safety",
+                "dirty-read": "state-machine-safety: different", "duplicate": "exactly-once"}
 
 
 @dataclass

@@ -128,7 +128,9 @@ fn a_lost_entry_explains_a_lost_write_unless_it_is_known_and_a_stale_read_does_n
 
     let found = search("--bug commit-older-term --runs 40");
     assert!(found["same_kind"] == true && found["explained_by"].is_string(), "{found}");
-    assert_eq!(search("--bug read-without-quorum --runs 8")["same_kind"], false);
+    for loses_nothing in ["read-without-quorum", "commit-goes-back"] {
+        assert_eq!(search(&format!("--bug {loses_nothing} --runs 8"))["same_kind"], false);
+    }
 
     scene.file("known.toml", "[[failure]]\nsignature = 'read-safety'\nmay_violate = ['linearizable']\nreason = 'open'\nuntil = 2999-01-01");
     let ignored = search("--bug read-without-quorum --runs 8 --known known.toml");

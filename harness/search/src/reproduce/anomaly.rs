@@ -21,10 +21,10 @@ pub const DUPLICATE: &str = "duplicate";
 /// The violations that show a committed entry to be gone. A wrong step that may lead there, such as
 /// a second leader, does not.
 const LOST_ENTRIES: [&str; 3] =
-    ["leader-completeness", "state-machine-safety", "monotonicity: truncated-commit"];
+    ["leader-completeness: missing-entry", REPLACED_ENTRIES[0], "monotonicity: truncated-commit"];
 /// Those that show a node to apply an entry that is later replaced, to serve a read from an old
 /// state, and to apply a request twice.
-const REPLACED_ENTRIES: [&str; 1] = ["state-machine-safety"];
+const REPLACED_ENTRIES: [&str; 1] = ["state-machine-safety: different-entries"];
 const OLD_READS: [&str; 1] = ["read-safety"];
 const REPEATED_REQUESTS: [&str; 1] = ["exactly-once"];
 

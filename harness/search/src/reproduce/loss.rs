@@ -89,6 +89,8 @@ pub fn has_stale_read(recording: &Recording) -> bool {
 /// Whether the last read of a key lacks an acknowledged write, although every fault had ended by then.
 /// A node that is merely cut off or deposed cannot explain that.
 pub fn lacks_write_at_end(recording: &Recording, healed: Option<Seconds>) -> bool {
+    // Without nemesis events, nothing shows that a fault has ended.
+    let healed = healed.filter(|_| !recording.nemesis.is_empty());
     objects(recording).any(|object| {
         let last = object.reads.last().filter(|it| healed.is_some_and(|at| it.op.start > at));
         last.is_some_and(|read| object.missed(*read).is_some())

@@ -376,6 +376,20 @@ fn a_lost_write_is_the_same_in_every_data_type_and_is_no_lag() {
 }
 
 #[test]
+fn without_nemesis_events_a_stale_last_read_is_no_sign_of_a_loss() {
+    let event = |ms: u64, what: &str| format!("{{:time {} :process {what}}}\n", ms * 1_000_000);
+    let events = [
+        event(0, "0 :type :invoke :f :write :value 1"),
+        event(10, "0 :type :ok :f :write :value 1"),
+        event(20, "1 :type :invoke :f :read :value nil"),
+        event(30, "1 :type :ok :f :read :value nil"),
+    ];
+    let recording = read(&events.concat(), &[]);
+    assert!(super::loss::has_stale_read(&recording));
+    assert!(!super::loss::lacks_write_at_end(&recording, Some(0.0)));
+}
+
+#[test]
 fn leases_are_renumbered_and_only_writes_have_a_position() {
     let put = |lease: i64| json!({ "compare": [], "success": [{ "f": "put", "key": "k", "value": "v", "lease": lease }] });
     let steps = [
