@@ -5,6 +5,8 @@ use std::sync::Arc;
 use cluster::host::shell::quoted;
 use cluster::secrets::Secrets;
 use judge::THRESHOLDS_STAT;
+use judge::causes::findings;
+use judge::signature::RAFT_SUITE;
 use results::{Check, HarnessFailure, Overall, RunDir, RunVerdict, ShouldStop, write_atomically};
 use serde::Deserialize as _;
 
@@ -45,6 +47,10 @@ pub fn of_run(
         ],
         _ => Vec::new(),
     };
+    // The expectation of a case needs its whole script.
+    if findings(verdict).iter().all(|it| it.signature.is_of(RAFT_SUITE)) {
+        next.truncate(1);
+    }
     let first = Moment::all(run, verdict).into_iter().next();
     next.extend(first.map(|it| (DEBUG_ADVICE, it.command(&quoted(&typed)))));
     render(run, verdict, &next, should_stop)

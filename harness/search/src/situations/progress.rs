@@ -85,7 +85,7 @@ fn if_promised(is_promised: bool, key: &str, evidence: String) -> Reached {
         return reached(evidence);
     }
 
-    let evidence = format!("{evidence}; that is judged only with `promises.{key}`");
+    let evidence = format!("{evidence}; not judged, but `promises.{key}` would demand progress");
     Ok(Situation { evidence, outcome: Outcome::Avoided })
 }
 

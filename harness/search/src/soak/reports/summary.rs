@@ -7,7 +7,7 @@ use std::sync::Arc;
 use cluster::host::shell::quoted;
 use cluster::words::{plural, shown};
 use judge::REPLICAS;
-use judge::signature::Signature;
+use judge::signature::{RAFT_SUITE, Signature};
 use judge::triage::comparison::Objection;
 use judge::triage::known::PlannedBug;
 use judge::triage::known::{Day, Known};
@@ -291,7 +291,7 @@ impl GroupSummary {
     }
 
     pub fn can_be_shrunk(&self) -> bool {
-        crate::soak::schedule::shrinker::can_shrink(&self.signature)
+        can_shrink(&self.signature)
     }
 
     /// Whether the failure is an exceeded threshold. Only soaks check thresholds.
@@ -534,6 +534,11 @@ impl Summary {
         text.push('\n');
         text
     }
+}
+
+/// `shrink` checks neither thresholds nor the expectation of a case, which needs its script.
+pub fn can_shrink(failure: &Signature) -> bool {
+    !Thresholds::NAMES.contains(&failure.check()) && !failure.is_of(RAFT_SUITE)
 }
 
 /// The runs of each case in this soak and the earlier ones.

@@ -10,13 +10,11 @@ use std::time::{Duration, Instant};
 
 use cluster::host::command::kill_on_parent_death;
 use cluster::host::cpu_meter;
-use judge::signature::{RAFT_SUITE, Signature};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use results::exit_code;
 use serde_json::Value as Json;
 
-use super::observe::Thresholds;
 use crate::issue::SCRIPT_TIME_LIMIT;
 use crate::soak::store::FirstFailure;
 use crate::soak::store::log::ShrinkResult;
@@ -31,11 +29,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const CONFIRMATION_GRACE: Duration = Duration::from_secs(30);
 /// The time between SIGINT and SIGKILL.
 const SIGINT_GRACE: Duration = Duration::from_secs(5);
-
-/// `shrink` checks neither thresholds nor the expectation of a case, which needs its script.
-pub fn can_shrink(failure: &Signature) -> bool {
-    !Thresholds::NAMES.contains(&failure.check()) && !failure.is_of(RAFT_SUITE)
-}
 
 pub struct Shrinker {
     budget: Option<Duration>,

@@ -18,7 +18,7 @@ use super::guides::Guides;
 use super::jobs::{Change, Job, Output, Ran, RunJob, Setup, Visited};
 use super::observe::{self, Place};
 use super::retries::Retries;
-use super::{shrinker, suppression, templates};
+use super::{suppression, templates};
 use crate::change::pairs::Compared;
 use crate::executor::capacity::{Gauge, Machine};
 use crate::executor::{self, Strategy};
@@ -26,7 +26,7 @@ use crate::guide::{Allowance, Origin, Search, Turn};
 use crate::known::file::today;
 use crate::run::{FileStamps, RunResult, is_scripted, storage_problem};
 use crate::soak::criteria::Extent;
-use crate::soak::reports::summary::{Problem, State, Summary};
+use crate::soak::reports::summary::{Problem, State, Summary, can_shrink};
 use crate::soak::store::log::{AttributionRecord, Omitted, Record};
 use crate::soak::store::{self, FirstFailure, Store};
 use crate::soak::tally::Tally;
@@ -168,7 +168,7 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
         while !self.is_shrinking
             && let Some(failure) = self.failures.pop_front()
         {
-            let is_shrinkable = shrinker::can_shrink(&failure.signature);
+            let is_shrinkable = can_shrink(&failure.signature);
             if self.setup.shrinker.is_enabled() && is_shrinkable && plan.base.is_none() {
                 self.is_shrinking = true;
                 let backend = self.setup.prepared[plan.cell_of(failure.run)].backend();
