@@ -174,7 +174,7 @@ impl ProcessTable {
         self[process].has_exited
     }
 
-    /// Whether a process is this one, or was started below it, whoever has adopted it since.
+    /// Whether a process is this one or its descendant, even if it has been reparented.
     pub(crate) fn descends_from(&self, process: ProcessIndex, ancestor: ProcessIndex) -> bool {
         std::iter::successors(Some(process), |it| self[*it].parent).any(|it| it == ancestor)
     }

@@ -2,7 +2,7 @@
 //! and the length of its run.
 //!
 //! Different bugs need different settings, so one fixed choice would miss some. [`Open`] says which
-//! of them nobody has fixed. [`draw`] chooses those, and the run records the result.
+//! of them are unset. [`draw`] chooses those, and the run records the result.
 
 use std::time::Duration;
 
