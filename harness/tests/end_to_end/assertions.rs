@@ -45,7 +45,8 @@ fn a_failed_assertion_of_an_own_binary_is_replayed_and_shrunk() {
     let run = format!("run {FLAGS} --faults none --seed 1 --out out --format json");
     let verdict = scene.whitewater(&format!("{run} --env SAFE=false")).expect(VIOLATION).json();
     let found = check(&verdict, "assertions");
-    assert_eq!(found["reason"], "n1 failed always \"safe\" at a.go:7");
+    let headline = "Assertion failure: the assertion \"safe\" of n1 failed.";
+    assert_eq!(found["reason"], format!("{headline} n1 failed always \"safe\" at a.go:7"));
     assert_eq!(found["evidence"]["failures"][0]["details"], json!({ "term": 3 }));
     assert_eq!(found["evidence"]["failures"][0]["time"], 0);
     scene.whitewater("replay out/latest --out again").expect(VIOLATION);

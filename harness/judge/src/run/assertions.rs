@@ -99,10 +99,7 @@ fn findings(scanned: &Scanned, gap: Option<&str>) -> Findings {
         let finding =
             Finding::of_record(ASSERTIONS, signature, reason.clone(), json!(Details { failures }))
                 .at(Some(&failure.node), failure.time);
-        all.push(match headline(failure) {
-            Some(headline) => finding.with_headline(&headline),
-            None => finding,
-        });
+        all.push(finding.with_headline(&headline(failure)));
     }
 
     let examined = match gap {
@@ -115,20 +112,16 @@ fn findings(scanned: &Scanned, gap: Option<&str>) -> Findings {
     Findings { all, examined }
 }
 
-/// `None` for a node's own assertion.
-fn headline(Failure { node, observer, assertion, .. }: &Failure) -> Option<String> {
+fn headline(Failure { node, observer, assertion, .. }: &Failure) -> String {
+    let (owner, remark) = match observer {
+        _ if node.as_str() == CLIENT_PROGRAM => ("the client program".to_owned(), ""),
+        Some(observer) => {
+            (format!("the {observer} about {node}"), " It is not one of the node's own.")
+        }
+        None => (node.to_string(), ""),
+    };
     let name = &assertion.message;
-    if node.as_str() == CLIENT_PROGRAM {
-        return Some(format!(
-            "Assertion failure: the assertion \"{name}\" of the client program failed."
-        ));
-    }
-    observer.map(|observer| {
-        format!(
-            "Assertion failure: the assertion \"{name}\" of the {observer} about {node} failed. It is not one \
-             of the node's own."
-        )
-    })
+    format!("Assertion failure: the assertion \"{name}\" of {owner} failed.{remark}")
 }
 
 /// Names the `always` assertions that were declared and never evaluated.
@@ -147,4 +140,27 @@ fn describe(Failure { node, observer, group, assertion, .. }: &Failure) -> Strin
     let place = assertion.location.as_ref().map_or(String::new(), |place| format!(" at {place}"));
     let by = observer.map_or(String::new(), |observer| format!(" (asserted by the {observer})"));
     format!("{node} {what} \"{}\"{group}{place}{by}", assertion.message)
+}
+
+#[cfg(test)]
+mod tests {
+    use results::assertions::Assertion;
+
+    use super::*;
+
+    #[test]
+    fn every_headline_names_the_assertion() {
+        let event = json!({ "kind": "always", "name": "safe", "holds": false });
+        for (node, observer, owner) in [
+            ("n1", None, "n1"),
+            ("n1", Some("log pattern"), "the log pattern about n1"),
+            (CLIENT_PROGRAM, None, "the client program"),
+        ] {
+            let (node, assertion) = (node.into(), Assertion::of_event(&event).unwrap());
+            let failure =
+                Failure { node, observer, incarnation: 0, group: None, time: None, assertion };
+            let headline = headline(&failure);
+            assert!(headline.contains(&format!("\"safe\" of {owner} failed.")), "{headline}");
+        }
+    }
 }
