@@ -1,7 +1,9 @@
-//! The names of the rules that a violation can break.
+//! The rules that a violation can break: their names, and their places in the Raft paper.
 //!
 //! Users' files contain these names, so they are stable. A name describes the mistake, and not its
 //! evidence: a rule has the same name in traces, facts, state lines and samples.
+
+use super::citation::*;
 
 /// The rule of an invariant or property that a violation breaks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -10,6 +12,8 @@ pub struct Anomaly {
     pub name: &'static str,
     /// Distinguishes the rules that share the name.
     pub refinement: Option<&'static str>,
+    /// Where the rule is published. It is not part of the signature, and only Raft's rules have one.
+    pub citation: Option<&'static str>,
 }
 
 impl Anomaly {
@@ -17,85 +21,110 @@ impl Anomaly {
     pub(crate) const SOLE: Anomaly = Anomaly::named("");
 
     pub(crate) const fn named(name: &'static str) -> Anomaly {
-        Anomaly { name, refinement: None }
+        Anomaly { name, refinement: None, citation: None }
     }
 
     pub(crate) const fn refined(name: &'static str, refinement: &'static str) -> Anomaly {
-        Anomaly { name, refinement: Some(refinement) }
+        Anomaly { name, refinement: Some(refinement), citation: None }
     }
 }
 
-// Election Safety. Read Safety shares `NO_QUORUM`.
-pub(crate) const TWO_LEADERS: Anomaly = Anomaly::named("two-leaders");
-pub(crate) const DOUBLE_VOTE: Anomaly = Anomaly::refined("double-vote", "while running");
+/// A rule of Raft.
+const fn rule(name: &'static str, citation: &'static str) -> Anomaly {
+    Anomaly { citation: Some(citation), ..Anomaly::named(name) }
+}
+
+/// One of several rules of Raft that share a name.
+const fn refined(name: &'static str, refinement: &'static str, citation: &'static str) -> Anomaly {
+    Anomaly { citation: Some(citation), ..Anomaly::refined(name, refinement) }
+}
+
+// Election Safety.
+pub(crate) const TWO_LEADERS: Anomaly = rule("two-leaders", ELECTION_SAFETY);
+pub(crate) const DOUBLE_VOTE: Anomaly = refined("double-vote", "while running", GRANT_VOTE);
 pub(crate) const DOUBLE_VOTE_AT_RESTART: Anomaly =
-    Anomaly::refined("double-vote", "after a restart");
-pub(crate) const VOTE_FOR_LOWER: Anomaly = Anomaly::refined("double-vote", "lower leader id");
-pub(crate) const NO_QUORUM: Anomaly = Anomaly::named("no-quorum");
-pub(crate) const VOTE_NOT_GRANTED: Anomaly = Anomaly::named("vote-not-granted");
-pub(crate) const OWN_VOTE_VOLATILE: Anomaly = Anomaly::refined("other", "own vote not persisted");
-pub(crate) const OWN_VOTE_CLEARED: Anomaly = Anomaly::refined("other", "own vote cleared");
-pub(crate) const VOTE_WITHOUT_CANDIDATE: Anomaly = Anomaly::named("vote-without-candidate");
-pub(crate) const UNELECTED_LEADER: Anomaly = Anomaly::named("unelected-leader");
+    refined("double-vote", "after a restart", PERSISTENT_STATE);
+pub(crate) const VOTE_FOR_LOWER: Anomaly = refined("double-vote", "lower leader id", GRANT_VOTE);
+pub(crate) const NO_QUORUM: Anomaly = rule("no-quorum", CANDIDATES);
+pub(crate) const VOTE_NOT_GRANTED: Anomaly = rule("vote-not-granted", CANDIDATES);
+pub(crate) const OWN_VOTE_VOLATILE: Anomaly =
+    refined("other", "own vote not persisted", PERSISTENT_STATE);
+pub(crate) const OWN_VOTE_CLEARED: Anomaly = refined("other", "own vote cleared", PERSISTENT_STATE);
+pub(crate) const VOTE_WITHOUT_CANDIDATE: Anomaly = rule("vote-without-candidate", PERSISTENT_STATE);
+pub(crate) const UNELECTED_LEADER: Anomaly = rule("unelected-leader", ALL_SERVERS);
 
 // Leader Append-Only.
-pub(crate) const TRUNCATION: Anomaly = Anomaly::named("truncation");
-pub(crate) const OVERWRITE: Anomaly = Anomaly::named("overwrite");
+pub(crate) const TRUNCATION: Anomaly = rule("truncation", LEADER_APPEND_ONLY);
+pub(crate) const OVERWRITE: Anomaly = rule("overwrite", LEADER_APPEND_ONLY);
 
-// Log Matching and State Machine Safety.
-pub(crate) const DIFFERENT_ENTRIES: Anomaly = Anomaly::named("different-entries");
-pub(crate) const DIFFERENT_PREFIX: Anomaly = Anomaly::named("different-prefix");
-pub(crate) const TERM_FALLS: Anomaly = Anomaly::refined("different-prefix", "term falls");
-pub(crate) const OUT_OF_ORDER: Anomaly = Anomaly::named("out-of-order");
-pub(crate) const SKIPPED_ENTRY: Anomaly = Anomaly::named("skipped-entry");
+// Log Matching.
+pub(crate) const DIFFERENT_ENTRIES: Anomaly = rule("different-entries", LOG_MATCHING);
+pub(crate) const DIFFERENT_PREFIX: Anomaly = rule("different-prefix", MATCH_PREFIX);
+pub(crate) const TERM_FALLS: Anomaly = refined("different-prefix", "term falls", MATCH_PREFIX);
+
+// State Machine Safety.
+pub(crate) const DIFFERENT_APPLIED: Anomaly = rule("different-entries", STATE_MACHINE_SAFETY);
+pub(crate) const OUT_OF_ORDER: Anomaly = rule("out-of-order", ALL_SERVERS);
+pub(crate) const SKIPPED_ENTRY: Anomaly = rule("skipped-entry", ALL_SERVERS);
 
 // Leader Completeness.
-pub(crate) const MISSING_ENTRY: Anomaly = Anomaly::named("missing-entry");
-pub(crate) const VOTE_FOR_STALE_LOG: Anomaly = Anomaly::named("vote-for-stale-log");
-pub(crate) const STALE_REQUEST: Anomaly = Anomaly::named("stale-request");
+pub(crate) const MISSING_ENTRY: Anomaly = rule("missing-entry", LEADER_COMPLETENESS);
+pub(crate) const VOTE_FOR_STALE_LOG: Anomaly = rule("vote-for-stale-log", GRANT_VOTE);
+pub(crate) const STALE_REQUEST: Anomaly = rule("stale-request", REJECT_OLD_TERM);
 
 // Commit Safety.
-pub(crate) const TOO_FEW_COUNTED: Anomaly = Anomaly::refined("no-quorum", "too few counted");
-pub(crate) const TOO_FEW_HOLDERS: Anomaly = Anomaly::refined("no-quorum", "too few holders");
-pub(crate) const OLDER_TERM: Anomaly = Anomaly::named("older-term");
-pub(crate) const LATER_TERM: Anomaly = Anomaly::named("later-term");
-pub(crate) const UNCOMMITTED: Anomaly = Anomaly::named("uncommitted");
+pub(crate) const TOO_FEW_COUNTED: Anomaly = refined("no-quorum", "too few counted", LEADERS);
+pub(crate) const TOO_FEW_HOLDERS: Anomaly = refined("no-quorum", "too few holders", LEADERS);
+pub(crate) const OLDER_TERM: Anomaly = rule("older-term", LEADERS);
+pub(crate) const LATER_TERM: Anomaly = rule("later-term", ALL_SERVERS);
+pub(crate) const UNCOMMITTED: Anomaly = rule("uncommitted", FOLLOW_COMMIT);
 
 // Monotonicity.
-pub(crate) const TERM_LOWERED: Anomaly = Anomaly::refined("term", "while running");
-pub(crate) const TERM_LOST: Anomaly = Anomaly::refined("term", "after a restart");
-pub(crate) const VOTE_CHANGED: Anomaly = Anomaly::refined("vote", "while running");
-pub(crate) const VOTE_LOST: Anomaly = Anomaly::refined("vote", "after a restart");
-pub(crate) const COMMIT_LOWERED: Anomaly = Anomaly::refined("commit-index", "while running");
-pub(crate) const SNAPSHOT_LOST: Anomaly = Anomaly::refined("commit-index", "snapshot lost");
-pub(crate) const APPLIED_LOWERED: Anomaly = Anomaly::named("applied-index");
-pub(crate) const TRUNCATED_COMMIT: Anomaly = Anomaly::named("truncated-commit");
+pub(crate) const TERM_LOWERED: Anomaly = refined("term", "while running", PERSISTENT_STATE);
+pub(crate) const TERM_LOST: Anomaly = refined("term", "after a restart", PERSISTENT_STATE);
+pub(crate) const VOTE_CHANGED: Anomaly = refined("vote", "while running", GRANT_VOTE);
+pub(crate) const VOTE_LOST: Anomaly = refined("vote", "after a restart", PERSISTENT_STATE);
+pub(crate) const COMMIT_LOWERED: Anomaly = refined("commit-index", "while running", VOLATILE_STATE);
+pub(crate) const SNAPSHOT_LOST: Anomaly = refined("commit-index", "snapshot lost", SAVE_SNAPSHOT);
+pub(crate) const APPLIED_LOWERED: Anomaly = rule("applied-index", VOLATILE_STATE);
+pub(crate) const TRUNCATED_COMMIT: Anomaly = rule("truncated-commit", DELETE_CONFLICT);
 
 // Durable before sent.
-pub(crate) const VOTE_VOLATILE: Anomaly = Anomaly::refined("vote", "not persisted");
-pub(crate) const OTHER_VOTE_DURABLE: Anomaly = Anomaly::refined("vote", "another persisted");
-pub(crate) const LEADER_ENTRY: Anomaly = Anomaly::named("leader-entry");
-pub(crate) const COUNTED_EARLY: Anomaly = Anomaly::refined("follower-entry", "counted early");
-pub(crate) const NEVER_PERSISTED: Anomaly = Anomaly::refined("follower-entry", "never persisted");
-pub(crate) const ENTRY_LOST: Anomaly = Anomaly::refined("lost-entry", "after a restart");
-pub(crate) const ENTRY_TRUNCATED: Anomaly = Anomaly::refined("lost-entry", "while running");
-pub(crate) const NO_CONFLICT: Anomaly = Anomaly::refined("lost-entry", "without a conflict");
-pub(crate) const EARLY_VOTE_REQUEST: Anomaly = Anomaly::named("vote-request");
-pub(crate) const EARLY_ACK: Anomaly = Anomaly::refined("other", "acknowledged early");
+pub(crate) const VOTE_VOLATILE: Anomaly = refined("vote", "not persisted", PERSISTENT_STATE);
+pub(crate) const OTHER_VOTE_DURABLE: Anomaly =
+    refined("vote", "another persisted", PERSISTENT_STATE);
+pub(crate) const LEADER_ENTRY: Anomaly = rule("leader-entry", PERSISTENT_STATE);
+pub(crate) const COUNTED_EARLY: Anomaly =
+    refined("follower-entry", "counted early", PERSISTENT_STATE);
+pub(crate) const NEVER_PERSISTED: Anomaly = refined("follower-entry", "never persisted", LEADERS);
+pub(crate) const ENTRY_LOST: Anomaly = refined("lost-entry", "after a restart", PERSISTENT_STATE);
+pub(crate) const ENTRY_TRUNCATED: Anomaly = refined("lost-entry", "while running", DELETE_CONFLICT);
+pub(crate) const NO_CONFLICT: Anomaly =
+    refined("lost-entry", "without a conflict", DELETE_CONFLICT);
+pub(crate) const EARLY_VOTE_REQUEST: Anomaly = rule("vote-request", PERSISTENT_STATE);
+pub(crate) const EARLY_ACK: Anomaly = refined("other", "acknowledged early", PERSISTENT_STATE);
+
+// Exactly once.
+pub(crate) const APPLIED_TWICE: Anomaly = rule("", CLIENTS);
 
 // Membership Safety.
-pub(crate) const DISJOINT_QUORUMS: Anomaly = Anomaly::named("disjoint-quorums");
-pub(crate) const OVERLAPPING_CHANGES: Anomaly = Anomaly::named("overlapping-changes");
-pub(crate) const CHANGE_BEFORE_COMMIT: Anomaly = Anomaly::named("change-before-commit");
-pub(crate) const STALE_CONFIGURATION: Anomaly = Anomaly::named("stale-configuration");
-pub(crate) const OUTDATED_CAMPAIGN: Anomaly = Anomaly::named("outdated-campaign");
+pub(crate) const DISJOINT_QUORUMS: Anomaly = rule("disjoint-quorums", MEMBERSHIP);
+pub(crate) const OVERLAPPING_CHANGES: Anomaly = rule("overlapping-changes", ONE_CHANGE);
+pub(crate) const CHANGE_BEFORE_COMMIT: Anomaly = rule("change-before-commit", ONE_CHANGE_CORRECTED);
+pub(crate) const STALE_CONFIGURATION: Anomaly = rule("stale-configuration", LOAD_SNAPSHOT);
+pub(crate) const OUTDATED_CAMPAIGN: Anomaly = rule("outdated-campaign", MEMBERSHIP);
 
-// Snapshot Matching and Read Safety.
-pub(crate) const UNLIKE_OWN_LOG: Anomaly = Anomaly::refined("last-entry", "own log");
-pub(crate) const UNLIKE_OTHER_NODE: Anomaly = Anomaly::refined("last-entry", "another node");
-pub(crate) const UNLIKE_RECOVERED_LOG: Anomaly = Anomaly::refined("last-entry", "after a restart");
-pub(crate) const SNAPSHOT_CONFIGURATION: Anomaly = Anomaly::named("configuration");
-pub(crate) const SNAPSHOT_STATE: Anomaly = Anomaly::named("state");
-pub(crate) const SNAPSHOT_GAP: Anomaly = Anomaly::named("gap");
-pub(crate) const BEYOND_APPLIED: Anomaly = Anomaly::named("beyond-applied");
-pub(crate) const STALE_INDEX: Anomaly = Anomaly::named("stale-index");
+// Snapshot Matching.
+pub(crate) const UNLIKE_OWN_LOG: Anomaly = refined("last-entry", "own log", COMPACTION);
+pub(crate) const UNLIKE_OTHER_NODE: Anomaly = refined("last-entry", "another node", COMPACTION);
+pub(crate) const UNLIKE_RECOVERED_LOG: Anomaly =
+    refined("last-entry", "after a restart", DISCARD_LOG);
+pub(crate) const SNAPSHOT_CONFIGURATION: Anomaly = rule("configuration", COMPACTION);
+pub(crate) const SNAPSHOT_STATE: Anomaly = rule("state", COMPACTION);
+pub(crate) const SNAPSHOT_GAP: Anomaly = rule("gap", COMPACTION);
+pub(crate) const BEYOND_APPLIED: Anomaly = rule("beyond-applied", COMPACTION);
+
+// Read Safety.
+pub(crate) const UNCONFIRMED_READ: Anomaly = rule("no-quorum", CLIENTS);
+pub(crate) const UNAPPLIED_READ: Anomaly = rule("beyond-applied", READ_INDEX);
+pub(crate) const STALE_INDEX: Anomaly = rule("stale-index", CLIENTS);

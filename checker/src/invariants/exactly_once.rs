@@ -18,7 +18,7 @@ use protocol::trace::{ChainHash, TraceKind};
 use rustc_hash::FxHashMap;
 
 use super::RECORDS_MAX;
-use super::anomaly::Anomaly;
+use super::anomaly;
 use super::cluster::{AppliedIndex, Emitted};
 use super::finding::{Focus, Invariant, Witness};
 use super::judgement::Judgement;
@@ -102,7 +102,7 @@ impl Rule for ExactlyOnce {
                 return;
             }
 
-            self.violations.offer(Anomaly::SOLE, apply.idx, place, || {
+            self.violations.offer(anomaly::APPLIED_TWICE, apply.idx, place, || {
                 let where_before =
                     before.map_or("an earlier index".to_string(), |it| format!("index {}", it.2));
                 let why = format!(

@@ -57,6 +57,7 @@ pub mod state_machine_safety;
 
 mod anomaly;
 mod chronology;
+mod citation;
 mod cluster;
 mod committed;
 mod configuration;

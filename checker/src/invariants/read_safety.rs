@@ -88,12 +88,12 @@ impl Rule for ReadSafety {
                 self.violations.offer(anomaly::STALE_INDEX, term, place, || violation(how));
             }
             if let Some(how) = unconfirmed(node, read, cluster) {
-                self.violations.offer(anomaly::NO_QUORUM, term, place, || violation(how));
+                self.violations.offer(anomaly::UNCONFIRMED_READ, term, place, || violation(how));
             }
         }
         if let Some(applied) = cluster.lags_behind(node, read.idx) {
             let how = format!("at index {}, though it has applied only up to {applied}", read.idx);
-            self.unapplied.offer(anomaly::BEYOND_APPLIED, term, place, || violation(how));
+            self.unapplied.offer(anomaly::UNAPPLIED_READ, term, place, || violation(how));
         }
     }
 
@@ -111,7 +111,7 @@ impl Rule for ReadSafety {
         let Some(configuration) = counted else { return };
         coverage.add(Clause::ReadQuorum);
         if !configuration.is_quorum(cluster.set(&fact.acks) | 1 << place.node()) {
-            self.violations.offer(anomaly::NO_QUORUM, term, place, || {
+            self.violations.offer(anomaly::UNCONFIRMED_READ, term, place, || {
                 observed.violation(format!(
                     "{} releases a read in term {term} that {} confirmed, which is not a quorum of \
                      {}",

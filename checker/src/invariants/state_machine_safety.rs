@@ -394,7 +394,7 @@ fn two_entries(idx: u64, conflicts: &[Applied], cluster: &Cluster) -> Violation 
         })),
     };
     let why = format!("index {idx} was {participle} with different entries by {who}");
-    Violation::new(why, events, Focus::idx(idx)).of(anomaly::DIFFERENT_ENTRIES)
+    Violation::new(why, events, Focus::idx(idx)).of(anomaly::DIFFERENT_APPLIED)
 }
 
 fn witness(verb: &str, idx: u64, applied: Applied, names: &Names) -> Witness {

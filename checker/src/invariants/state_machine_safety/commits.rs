@@ -69,5 +69,5 @@ fn violation(first: Commit, second: Commit, cluster: &Cluster) -> Violation {
         "index {} was committed with different entries: {} {}, and {} {}",
         first.idx, a.node, a.what, b.node, b.what
     );
-    Violation::new(why, vec![a, b], Focus::idx(first.idx)).of(anomaly::DIFFERENT_ENTRIES)
+    Violation::new(why, vec![a, b], Focus::idx(first.idx)).of(anomaly::DIFFERENT_APPLIED)
 }

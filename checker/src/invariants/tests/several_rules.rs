@@ -34,7 +34,7 @@ const DEFECTS: [Defect; 19] = [
     (DurableBeforeSent, ENTRY_LOST, |n, t, i| n.lose(3, i).restart(3).append(3, t, &[t]).synced(3, t)),
     (StateMachineSafety, OUT_OF_ORDER, |n, _, i| n.restart_applied(3, i - 1).apply_own(3, i - 2).apply_own(3, i)),
     (StateMachineSafety, SKIPPED_ENTRY, |n, _, i| n.restart_applied(3, i - 2).apply_own(3, i)),
-    (ReadSafety, NO_QUORUM, |n, _, i| n.read(1, "index", i, &[1])),
+    (ReadSafety, UNCONFIRMED_READ, |n, _, i| n.read(1, "index", i, &[1])),
     (ReadSafety, STALE_INDEX, |n, _, _| n.read(1, "index", 0, &[1, 2])),
 ];
 

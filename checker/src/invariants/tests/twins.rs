@@ -44,6 +44,10 @@ fn mismatch(script: &Script, invariant: Invariant, expected: &str) -> Option<Str
         Outcome::Skipped { .. } => "skipped",
     };
 
+    for violation in judgements.iter().flat_map(|it| &it.violations) {
+        assert!(violation.anomaly.citation.is_some(), "no citation: {violation:?}");
+    }
+
     let (expected, clause) = expected.split_once(' ').unwrap_or((expected, ""));
     let has_coverage = match clause.split_at_checked(1) {
         Some((sign, clause)) => missing.contains(&clause) == (sign == "-"),

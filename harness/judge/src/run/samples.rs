@@ -138,16 +138,12 @@ fn merge(run: &RunDir, check: &mut Checked, mut sampled: Vec<Finding>, extent: E
 
 /// The finding of a violation whose witnesses are `status` samples.
 fn of_samples(run: &RunDir, invariant: Invariant, violation: &Violation) -> Finding {
-    let Violation { why, events, .. } = violation;
+    let events = &violation.events;
     let headline = match invariant {
         Invariant::ElectionSafety => "Several leaders of one term in `status` samples.",
         Invariant::LeaderCompleteness => "A leader lacks a committed entry in `status` samples.",
         _ => "A term or an index decreased in `status` samples.",
     };
-    let reason = format!(
-        "{why}. The only evidence is these replies (status.jsonl), so the bug may also be in how \
-         the status is reported"
-    );
 
     let samples = status_log::read_status_log(&run.statuses()).unwrap_or_default();
     let cited = events.iter().filter_map(|witness| {
@@ -157,7 +153,8 @@ fn of_samples(run: &RunDir, invariant: Invariant, violation: &Violation) -> Find
     let evidence = Evidence { seen_ns, ..Evidence::of_samples(events) };
 
     let mut found = finding(invariant.name(), violation, evidence);
-    found.check.reason = reason;
+    found.check.reason += ". The only evidence is these replies (status.jsonl), so the bug may \
+                           also be in how the status is reported";
     found.with_headline(headline)
 }
 
@@ -189,6 +186,7 @@ mod tests {
         let nodes = Vec::from_iter(checks.iter().map(|it| Evidence::of(it).nodes));
         assert_eq!(json!(nodes), json!([["n1", "n3"], ["n3"]]));
         assert!(checks[0].reason.contains("n1 and n3 each say that they lead term 2"));
+        assert!(checks[0].reason.contains(". See Figure 3 of the Raft paper (Election Safety). "));
         for check in checks {
             assert!(check.headline().unwrap().contains("`status` samples"), "{check:?}");
             assert_eq!(Evidence::of(&check).places, []);

@@ -6,13 +6,15 @@ use results::{Check, CheckVerdict};
 
 use crate::finding::{Examined, Finding};
 
-/// The finding of a violation, whose rule gives the signature.
+/// The finding of a violation, whose rule gives the signature and the citation.
 pub fn finding(check: &str, violation: &Violation, mut evidence: Evidence) -> Finding {
-    let Anomaly { name, refinement, .. } = violation.anomaly;
+    let Anomaly { name, refinement, citation } = violation.anomaly;
     evidence.anomaly = (!name.is_empty()).then(|| name.to_owned());
     evidence.circumstance = refinement.map(str::to_owned);
 
-    let mut finding = Finding::of_anomaly(check, &violation.why, evidence);
+    // The citation comes last, because titles take the first sentence of a reason.
+    let citation = citation.map_or(String::new(), |it| format!(". See {it}"));
+    let mut finding = Finding::of_anomaly(check, format!("{}{citation}", violation.why), evidence);
     finding.nodes.extend(violation.nodes.iter().cloned());
     finding
 }
