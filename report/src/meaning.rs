@@ -68,8 +68,8 @@ const MEANINGS: &[Meaning] = &[
         name: "log-matching",
         question: "whether the nodes' logs match",
         expected: "logs that share an index and term are identical up to that entry",
-        violated: "Log divergence: two logs differ where Raft's log matching property requires \
-                   them to be identical.",
+        violated: "Log divergence: a node's log conflicts with another log, or with its own \
+                   snapshot or earlier entries.",
         remedy: Remedy::Traces,
     },
     Meaning {

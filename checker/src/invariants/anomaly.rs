@@ -27,6 +27,11 @@ impl Anomaly {
     pub(crate) const fn refined(name: &'static str, refinement: &'static str) -> Anomaly {
         Anomaly { name, refinement: Some(refinement), citation: None }
     }
+
+    /// Whether a node kept entries that conflict with a snapshot that it installed.
+    pub fn is_kept_suffix(self) -> bool {
+        [KEPT_SUFFIX, KEPT_OLDER_SUFFIX].contains(&self)
+    }
 }
 
 /// A rule of Raft.
@@ -61,6 +66,9 @@ pub(crate) const OVERWRITE: Anomaly = rule("overwrite", LEADER_APPEND_ONLY);
 pub(crate) const DIFFERENT_ENTRIES: Anomaly = rule("different-entries", LOG_MATCHING);
 pub(crate) const DIFFERENT_PREFIX: Anomaly = rule("different-prefix", MATCH_PREFIX);
 pub(crate) const TERM_FALLS: Anomaly = refined("different-prefix", "term falls", MATCH_PREFIX);
+pub(crate) const KEPT_SUFFIX: Anomaly = rule("different-prefix", DISCARD_LOG);
+pub(crate) const KEPT_OLDER_SUFFIX: Anomaly =
+    refined("different-prefix", "term falls", DISCARD_LOG);
 
 // State Machine Safety.
 pub(crate) const DIFFERENT_APPLIED: Anomaly = rule("different-entries", STATE_MACHINE_SAFETY);

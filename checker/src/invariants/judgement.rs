@@ -55,6 +55,8 @@ impl Judgement {
     }
 
     /// Puts wrong steps before the violations. Each replaces one that only describes its event again.
+    /// A kept suffix also replaces a different prefix of the same entry, which blames one node or
+    /// another depending on the order in which the traces were read.
     pub(super) fn add_causes(&mut self, mut steps: Vec<Violation>) {
         let Some(first) = steps.first() else { return };
         self.outcome = first.outcome();
@@ -62,8 +64,10 @@ impl Judgement {
         let place = |it: &Witness| (it.node.clone(), it.incarnation, it.seq);
         let is_repeated = |other: &Violation| {
             steps.iter().any(|step| {
-                step.anomaly.name == other.anomaly.name
-                    && step.events.last().map(place) == other.events.first().map(place)
+                let is_same_event =
+                    step.events.last().map(place) == other.events.first().map(place);
+                let is_effect = step.anomaly.is_kept_suffix() && step.focus == other.focus;
+                step.anomaly.name == other.anomaly.name && (is_same_event || is_effect)
             })
         };
         self.violations.retain(|it| !is_repeated(it));

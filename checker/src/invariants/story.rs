@@ -31,7 +31,8 @@ const AFTER_MAX: usize = 4;
 #[derive(Debug)]
 pub struct Story {
     focus: Focus,
-    witnesses: BTreeSet<(NodeId, u32, u64)>,
+    /// The description of each witness.
+    witnesses: BTreeMap<(NodeId, u32, u64), String>,
     nodes: BTreeMap<NodeId, Selection>,
     /// The descriptions of the facts that were kept.
     facts: BTreeMap<(NodeId, u32, u64), String>,
@@ -59,7 +60,7 @@ impl Story {
     pub fn of(outcome: &Outcome) -> Option<Story> {
         let Outcome::Violation { events, focus, .. } = outcome else { return None };
         let place = |witness: &Witness| (witness.node.clone(), witness.incarnation, witness.seq);
-        let witnesses = events.iter().map(place).collect();
+        let witnesses = events.iter().map(|it| (place(it), it.what.clone())).collect();
         Some(Story { focus: *focus, witnesses, nodes: BTreeMap::new(), facts: BTreeMap::new() })
     }
 
@@ -70,7 +71,7 @@ impl Story {
             Some(kept) => kept,
             None => self.nodes.entry(head.node.clone()).or_default(),
         };
-        let is_witness = || self.witnesses.contains(&(head.node.clone(), head.inc, head.seq));
+        let is_witness = || self.witnesses.contains_key(&(head.node.clone(), head.inc, head.seq));
         let is_relevant = kept.track(event, self.focus);
         if matches!(event.kind, TraceKind::Start(_)) && !is_relevant {
             kept.start = Some(trimmed(event, self.focus));
@@ -100,7 +101,7 @@ impl Story {
         let head = &event.head;
         let place = (head.node.clone(), head.inc, head.seq);
         let kept = self.nodes.entry(head.node.clone()).or_default();
-        let is_witness = self.witnesses.contains(&place);
+        let is_witness = self.witnesses.contains_key(&place);
         let is_new = fact_key(fact, head.term, self.focus)
             .is_some_and(|it| kept.fact_keys.insert((head.inc, it)));
         if fact.ev == "start" {
@@ -125,16 +126,23 @@ impl Story {
             events.extend(kept.last);
         }
         let is_witness = |event: &TraceEvent| {
-            self.witnesses.contains(&(event.head.node.clone(), event.head.inc, event.head.seq))
+            self.witnesses.contains_key(&(event.head.node.clone(), event.head.inc, event.head.seq))
         };
         let mut ordered = order(&events);
         // Later events are only consequences.
         if let Some(last) = ordered.iter().rposition(|at| is_witness(&events[*at])) {
             ordered.truncate(last + 1 + AFTER_MAX);
         }
+
+        // A suffix that a node keeps at an installation is traced as an `append`, which it is not.
+        let is_install =
+            |it: &TraceEvent| matches!(&it.kind, TraceKind::Snap(snap) if snap.op == "install");
+        let is_about_install = events.iter().any(|it| is_witness(it) && is_install(it));
         let witness = |at: usize| {
             let witness = describe(&events[at], self.focus);
-            match self.facts.get(&(witness.node.clone(), witness.incarnation, witness.seq)) {
+            let place = (witness.node.clone(), witness.incarnation, witness.seq);
+            let may_be_kept = is_about_install && matches!(events[at].kind, TraceKind::Append(_));
+            match self.facts.get(&place).or(self.witnesses.get(&place).filter(|_| may_be_kept)) {
                 Some(what) => Witness { what: what.clone(), ..witness },
                 None => witness,
             }
@@ -468,6 +476,16 @@ mod tests {
         assert_eq!(lines.iter().filter(|line| line.starts_with("n3")).count(), 2 * KEPT_MAX);
         assert!(lines.iter().any(|line| line.starts_with("n3: grants its vote to n2")));
         assert!(lines.iter().any(|line| line.starts_with("n2: leads the term")));
+    }
+
+    #[test]
+    fn a_kept_suffix_is_not_told_as_an_append() {
+        let mut nodes = Nodes::new(1);
+        nodes.start_all().append(1, 1, &[1, 1, 1]);
+        let ch = nodes.nodes[0].log[2].1;
+        nodes.hard(1, 2, None).install_raw(1, 2, 2, 99).append_raw(1, 2, 3, 1, ch);
+        let lines = story(&nodes, Invariant::LogMatching, false);
+        assert_eq!(lines.last().unwrap(), "n1: keeps index 3 of term 1", "{lines:#?}");
     }
 
     #[test]

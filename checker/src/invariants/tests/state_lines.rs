@@ -284,3 +284,45 @@ fn a_quorum_that_is_neither_printed_nor_refuted_is_unknown() {
         );
     }
 }
+
+/// Node 3 gets entries that conflict with index 2 of term 2, and then shows this state.
+fn beside_a_snapshot(log: &str, state: &str) -> Outcome {
+    let script = format!("3 3 - follower 0 {log}; {}", state.replace('*', "'snapshot_term':2"));
+    judge(&script).swap_remove(Invariant::LogMatching as usize).1
+}
+
+#[test]
+fn a_kept_suffix_is_described_alike_in_any_order_of_the_nodes() {
+    const OTHER: &str = "2 4 - follower 0 12";
+    for (log, kept, proof) in [
+        ("111", "..1", "index 3 is of the earlier term 1"),
+        ("113", "..3", "its own entry at index 2 was of term 1"),
+        ("133", "..3", "its own entry at index 2 was of term 3"),
+    ] {
+        let kept = format!("3 4 - follower 2 {kept} *");
+        for states in [kept.clone(), format!("{OTHER}; {kept}"), format!("{kept}; {OTHER}")] {
+            let outcome = beside_a_snapshot(log, &states);
+            let Outcome::Violation { why, events, .. } = outcome else { panic!("{outcome:?}") };
+            let event = "n3 installed a snapshot up to index 2 of term 2, and kept entries that \
+                         conflict with it";
+            assert!(why.starts_with(&format!("{event}: {proof}.")), "{why}");
+            assert!(events[0].what.starts_with("installs") && events[1].what.starts_with("keeps"));
+        }
+    }
+}
+
+#[test]
+fn a_recovered_suffix_that_conflicts_with_the_snapshot_counts_once_it_is_used() {
+    for (log, kept) in [("111", "..1"), ("113", "..3")] {
+        let then = |state: &str| {
+            let states = format!("3 restarts; 3 4 - follower 2 {kept} *; 3 {state} *");
+            beside_a_snapshot(log, &states)
+        };
+        for used in ["4 - follower 2 K4", "4 - follower 3 K", "5 3 leader 2 K"] {
+            assert!(is_violation(&then(&used.replace('K', kept))), "{log}: {used}");
+        }
+        for unused in ["5 - follower 2 K", "4 - follower 2 ..", "4 - follower 3 ..4"] {
+            assert_eq!(then(&unused.replace('K', kept)), Outcome::Valid, "{log}: {unused}");
+        }
+    }
+}

@@ -107,8 +107,12 @@ pub fn check(
     (checks, measured)
 }
 
-/// Names the mistakes of a wrapper that would give the same result.
+/// Names the mistakes of a wrapper that would give the same result, unless the finding has advice.
 fn advise_on_states(check: &mut Checked) {
+    if check.findings().first().is_some_and(|it| it.evidence.to_do.is_some()) {
+        return;
+    }
+
     let compares_logs = [Invariant::LogMatching, Invariant::StateMachineSafety]
         .iter()
         .any(|it| it.name() == check.name);
@@ -121,7 +125,7 @@ fn advise_on_states(check: &mut Checked) {
         }
         _ => return,
     };
-    check.add_evidence(|it| _ = it.to_do.get_or_insert(to_do.to_owned()));
+    check.add_evidence(|it| it.to_do = Some(to_do.to_owned()));
 }
 
 /// The lines at the start of a node's log that an observer could read, and its setting.
@@ -278,4 +282,36 @@ fn timing_stats(timing: &Timing, manifest: &Manifest) -> Json {
         "leaderships": timing.leaderships,
         "leadership_ms_mean": millis(timing.leadership_mean),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use checker::invariants::{Invariants, TraceItem};
+    use protocol::trace::{TRACE_FORMAT, TraceEvent};
+
+    use super::*;
+    use crate::finding::Examined;
+
+    #[test]
+    fn a_kept_suffix_cites_its_step_and_does_not_blame_the_state_lines() {
+        let start = json!({
+            "v": TRACE_FORMAT, "node": "n1", "inc": 0, "seq": 0, "t_ns": 0, "term": 2, "ev": "start",
+            "vote": null, "first": 3, "last": 3, "last_term": 1, "snap_idx": 2, "snap_term": 2,
+            "tail": [[3, 1, "cmd", "c"]], "cfg": ["n1"],
+        });
+        let mut invariants = Invariants::expecting(["n1".into()]);
+        invariants.push(TraceItem::Event(TraceEvent::parse(start.to_string().as_bytes()).unwrap()));
+        let invariant = Invariant::LogMatching;
+        let violation = &invariants.judge().0[invariant as usize].violations[0];
+
+        let found = finding(invariant.name(), violation, Evidence::default());
+        assert_eq!(found.signature.cause(), "different-prefix (term falls)");
+        let mut check = found.alone(Examined::EachKind);
+        advise_on_states(&mut check);
+
+        let check = check.store();
+        let citation = ". See Figure 13 of the Raft paper (InstallSnapshot, steps 6 and 7)";
+        assert!(check.reason.ends_with(citation), "{check:?}");
+        assert!(!Evidence::of(&check).to_do.unwrap().contains("state lines"), "{check:?}");
+    }
 }
