@@ -543,8 +543,9 @@ impl Observer {
             }
         }
 
-        // A complete trace must begin with `start`, and only triggers read custom events.
-        if previous.is_none() && self.state.from_states && event["ev"] != "assert" {
+        // A complete trace must begin with `start`, which only assertions may precede. Only
+        // triggers read custom events.
+        if self.state.from_states && !self.states.has_begun(&id) && event["ev"] != "assert" {
             self.seen.extend(is_armed.then_some((node, time, event.into())));
             return Ok(());
         }

@@ -66,6 +66,11 @@ impl States {
         self.defect.get_or_insert_with(|| format!("{node}, incarnation {incarnation}: {why}"));
     }
 
+    /// Whether a state line of this trace has been derived.
+    pub fn has_begun(&self, (group, node, incarnation): &TraceId) -> bool {
+        self.replicas.get(&(*group, node.clone())).is_some_and(|it| it.incarnation == *incarnation)
+    }
+
     /// Whether the observer must leave no file, because the nodes do not print state lines.
     pub fn is_dormant(&self) -> bool {
         self.is_optional && !self.has_lines
