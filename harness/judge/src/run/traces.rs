@@ -314,4 +314,22 @@ mod tests {
         assert!(check.reason.ends_with(citation), "{check:?}");
         assert!(!Evidence::of(&check).to_do.unwrap().contains("state lines"), "{check:?}");
     }
+
+    #[test]
+    fn the_timing_is_that_of_the_system_file() {
+        let mut manifest = cluster::testing::manifest();
+        manifest.real_election_timeout_ms_min = Some(700);
+        manifest.real_election_timeout_ms_max = Some(1_000);
+        let timing = Timing {
+            broadcasts: 0,
+            broadcast_p50: Duration::ZERO,
+            broadcast_p99: Duration::ZERO,
+            leaderships: 0,
+            leadership_mean: Duration::ZERO,
+        };
+
+        let stats = timing_stats(&timing, &manifest);
+        assert_eq!(stats["election_timeout_ms_min"], 700);
+        assert_eq!(stats["election_timeout_ms_max"], 1_000);
+    }
 }
