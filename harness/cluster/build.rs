@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 /// Extensions of the files that are embedded.
-const SOURCES: [&str; 11] =
-    ["go", "java", "lock", "md", "mod", "py", "rs", "sh", "sum", "toml", "xml"];
+const SOURCES: [&str; 14] =
+    ["c", "go", "h", "java", "lock", "md", "mod", "py", "rs", "sh", "sum", "toml", "txt", "xml"];
 /// Directories that builds and runs leave behind.
-const OUTPUTS: [&str; 3] = ["__pycache__", "results", "target"];
+const OUTPUTS: [&str; 4] = ["__pycache__", "build", "results", "target"];
 
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=build.rs");

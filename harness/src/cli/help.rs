@@ -283,6 +283,7 @@ pub fn init() -> String {
         &[
             ("whitewater init --lang go my-raft", "a node skeleton for your own Raft"),
             ("whitewater init --lang java my-raft", "the same for a library on the JVM"),
+            ("whitewater init --lang c my-raft", "the same for a library in C or C++"),
             ("whitewater init --product my-db", "a client for an unmodified server"),
         ],
         &[

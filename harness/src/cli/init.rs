@@ -20,7 +20,7 @@ const NIGHTS_PER_MONTH: u64 = 30;
 pub struct Arguments {
     /// The directory to write [default: my-raft, or my-product].
     directory: Option<PathBuf>,
-    /// The language of the node skeleton or client program.
+    /// The language of the node skeleton or client program. `c` is also for C++.
     #[arg(long, value_enum, default_value = "python")]
     lang: Language,
     /// Write a client program for an unmodified server, in Python or Go, instead of a node.
@@ -44,6 +44,8 @@ enum Language {
     Go,
     Python,
     Java,
+    #[value(aliases = ["c++", "cpp"])]
+    C,
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -72,13 +74,14 @@ pub fn main(arguments: &Arguments) -> u8 {
     let (files, default) = match arguments.lang {
         Language::Python if arguments.product => (kit::PRODUCT, "my-product"),
         Language::Go if arguments.product => (kit::GO_PRODUCT, "my-product"),
-        Language::Rust | Language::Java if arguments.product => {
+        Language::Rust | Language::Java | Language::C if arguments.product => {
             return usage_error(&"--product needs --lang python or --lang go");
         }
         Language::Rust => (kit::RUST, "my-raft"),
         Language::Go => (kit::GO, "my-raft"),
         Language::Python => (kit::PYTHON, "my-raft"),
         Language::Java => (kit::JAVA, "my-raft"),
+        Language::C => (kit::C, "my-raft"),
     };
     let mut files = [files, &kit::SCHEMAS].concat();
     let jobs = match arguments.ci {

@@ -23,6 +23,19 @@ fn init_completes_a_partial_kit_and_overwrites_nothing() {
 }
 
 #[test]
+fn c_and_cpp_share_a_kit() {
+    let scene = Scene::new("init-c");
+    // A kit that differed would be refused, because init overwrites nothing.
+    for language in ["c", "c++", "cpp"] {
+        scene.whitewater(&format!("init --lang {language} mine")).expect(VALID);
+    }
+    for file in ["CMakeLists.txt", "apt-packages.txt", "main.c", "whitewater/whitewater.h"] {
+        assert!(scene.path("mine").join(file).is_file(), "{file}");
+    }
+    scene.whitewater("init --product --lang c other").expect(USAGE);
+}
+
+#[test]
 fn the_installer_of_the_jobs_names_what_is_missing_and_reuses_a_cached_build() {
     let scene = Scene::new("init-ci");
     scene.whitewater("init --ci gitlab mine").expect(VALID);

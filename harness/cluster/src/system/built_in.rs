@@ -44,6 +44,7 @@ pub(super) const BUILT_IN: &[(&str, &str, &[File])] = systems! {
     "omnipaxos" in "adapters/omnipaxos",
 };
 
+pub const C_KIT: &[File] = files_in!("kits/c");
 pub const GO_KIT: &[File] = files_in!("kits/go");
 pub const JAVA_KIT: &[File] = files_in!("kits/java");
 pub const PYTHON_KIT: &[File] = files_in!("kits/python");

@@ -7,8 +7,8 @@ use results::shown;
 
 use super::File;
 pub use super::built_in::{
-    GO_KIT as GO, GO_PRODUCT_KIT as GO_PRODUCT, JAVA_KIT as JAVA, PRODUCT_KIT as PRODUCT,
-    PYTHON_KIT as PYTHON, RUST_KIT as RUST,
+    C_KIT as C, GO_KIT as GO, GO_PRODUCT_KIT as GO_PRODUCT, JAVA_KIT as JAVA,
+    PRODUCT_KIT as PRODUCT, PYTHON_KIT as PYTHON, RUST_KIT as RUST,
 };
 
 /// The jobs of each CI: the check of a change, and the nightly soak.
