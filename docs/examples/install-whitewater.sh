@@ -1,5 +1,6 @@
 #!/bin/sh
 # Installs whitewater into .whitewater/bin for the CI jobs, which cache that directory until this file changes.
+# Also installs the Debian packages that apt-packages.txt lists, one per line, if that file exists.
 set -eu
 
 # FILL IN: the Git repository of whitewater, such as your fork, and the commit to build.
@@ -8,6 +9,13 @@ revision=""
 
 # A release archive saves the build. Its URL can stand here, or in a variable of the CI.
 archive=${WHITEWATER_URL:-}
+
+if [ -f apt-packages.txt ]; then
+  sudo=sudo
+  [ "$(id -u)" -ne 0 ] || sudo=""
+  $sudo apt-get update
+  sed 's/#.*//' apt-packages.txt | xargs $sudo env DEBIAN_FRONTEND=noninteractive apt-get install -y
+fi
 
 bin=$PWD/.whitewater/bin
 work=$(mktemp -d)
