@@ -1,0 +1,55 @@
+// Runs the commands of raft_log.py on the Go kit's Raft log.
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"strings"
+
+	ww "my-raft/whitewater"
+)
+
+func printEntry(entry ww.LogEntry) {
+	fmt.Printf(" %d:%d:%s", entry.Index, entry.Term, entry.Data)
+}
+
+func main() {
+	log := ww.OpenRaftLog(ww.ReadLaunch(os.Args[1]), true)
+	for {
+		var command string
+		var entry ww.LogEntry
+		if _, err := fmt.Scan(&command, &entry.Index, &entry.Term, &entry.Data); err != nil {
+			break
+		}
+
+		switch command {
+		case "term":
+			log.SaveTerm(entry.Term, strings.Trim(string(entry.Data), "-"))
+		case "append":
+			log.Append(entry)
+		case "truncate":
+			log.Truncate(entry.Index)
+		case "snapshot":
+			log.SaveSnapshot(entry)
+		case "compact":
+			log.Compact(entry.Index)
+		case "sync":
+			log.Sync()
+		case "lead":
+			log.Lead(entry.Term)
+		case "step-down":
+			log.StepDown()
+		case "commit":
+			log.Commit(entry.Index, entry.Term)
+		}
+	}
+
+	state := log.State()
+	fmt.Printf("%d %s", state.Term, cmp.Or(state.Vote, "-"))
+	printEntry(state.Snapshot)
+	for index := state.First; index <= state.Last; index++ {
+		entry, _ := log.Entry(index)
+		printEntry(entry)
+	}
+}

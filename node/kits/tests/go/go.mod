@@ -1,0 +1,7 @@
+module driver
+
+go 1.24
+
+require my-raft v0.0.0
+
+replace my-raft => ../../go
