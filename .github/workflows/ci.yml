@@ -28,7 +28,9 @@ jobs:
         if: startsWith(matrix.steps, 'test') || matrix.steps == 'nightly'
         run: sudo apt-get update && sudo apt-get install -y gdb
       - if: matrix.steps == 'nightly'
-        run: sudo apt-get install -y gcc-aarch64-linux-gnu
+        run: sudo apt-get install -y gcc-aarch64-linux-gnu libjansson-dev libraft-dev libuv1-dev
+      - if: contains(matrix.steps, 'lint')
+        run: sudo apt-get update && sudo apt-get install -y cppcheck libjansson-dev
       - name: Allow user namespaces, which Ubuntu 24.04 restricts
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - name: Fail if the tracer's tests would be skipped
