@@ -14,7 +14,7 @@ fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=build.rs");
     let node = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../node");
     let mut code = String::from("macro_rules! files_in {\n");
-    let mut folders = vec!["bft".to_owned()];
+    let mut folders = vec!["bft".to_owned(), "lab".to_owned()];
     for parent in ["adapters", "kits"] {
         let children = entries(&node.join(parent))?.into_iter().filter(|it| it.1.is_dir());
         folders.extend(children.map(|(name, _)| format!("{parent}/{name}")));

@@ -217,6 +217,13 @@ const MEANINGS: &[Meaning] = &[
         remedy: Remedy::WholeRun,
     },
     Meaning {
+        name: "apply-order",
+        question: "whether the nodes applied the same commands, in order",
+        expected: "each node sends the same commands on applyCh, in the order of the log",
+        violated: "Wrong order on applyCh: a node skipped or repeated a command, or sent another one than its peers.",
+        remedy: Remedy::WholeRun,
+    },
+    Meaning {
         name: "assertions",
         question: "whether the assertions held",
         expected: "no `always` assertion fails, and no `unreachable` one is reached",

@@ -202,6 +202,9 @@ pub struct Internal {
     /// The parts of a project, or the effects of faults, that the run does not test.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub untested_parts: Vec<String>,
+    /// Whether the nodes log each command that they hand to their state machine.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_apply_lines: bool,
     /// The nodes' Go programs whose runtime the tracer did not recognise.
     #[serde(default, skip_serializing_if = "std::collections::BTreeSet::is_empty")]
     pub unkeyed_programs: std::collections::BTreeSet<String>,

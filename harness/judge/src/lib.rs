@@ -35,6 +35,7 @@ pub use history::file::history_file;
 pub use history::init::Init;
 pub use history::split::workloads as history_workloads;
 pub use run::EXCLUSIONS;
+use run::apply_order::APPLY_ORDER;
 use run::assertions::ASSERTIONS;
 pub use run::commands::{COMMANDS, histories as command_histories, sources as command_sources};
 pub use run::context::{KNOWN_BUGS, LEAD_UP};

@@ -30,7 +30,9 @@ const COLUMN: usize = 13;
 #[command(after_long_help = help::conform())]
 #[command(mut_arg("trust_embedded", scenario_flags::no_embedded))]
 pub struct Arguments {
-    /// A built-in system, a system file, a Compose file or a Maelstrom node executable.
+    /// A built-in system, a system file, a Compose file, a Maelstrom node executable, or a directory with
+    /// a system.toml or a solution of MIT's Raft lab.
+    #[arg(value_parser = cluster::system::as_typed)]
     system: String,
     /// Check whether these test commands can fail (see `run --commands`).
     #[arg(long, value_name = "PATH", value_parser = scenario_flags::existing, conflicts_with = "raft")]

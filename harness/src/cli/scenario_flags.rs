@@ -69,9 +69,9 @@ impl OverrideFlags {
 /// Each key of a scenario file has a flag; flags win.
 #[derive(Args)]
 pub struct ScenarioFlags {
-    /// The system under test: a built-in name (see `list systems`) or the path of a system file
-    /// [default: raft].
-    #[arg(long, help_heading = "System")]
+    /// The system under test: a built-in name (see `list systems`), a system file, or a directory with
+    /// a system.toml or a solution of MIT's Raft lab [default: raft].
+    #[arg(long, value_parser = cluster::system::as_typed, help_heading = "System")]
     pub system: Option<String>,
     /// Test a Maelstrom node instead of a system: a program, or a quoted command with arguments.
     #[arg(long, value_name = "COMMAND", conflicts_with = "system", help_heading = "System")]

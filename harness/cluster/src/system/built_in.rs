@@ -19,6 +19,10 @@ macro_rules! systems {
     };
 }
 
+/// The adapter for solutions of MIT's lab, and the system file that each one's is made from.
+pub(super) const LAB: &[File] = files_in!("lab");
+pub(super) const LAB_SYSTEM: &str = include_str!("../../../../node/lab/system.toml");
+
 const BFT: &[File] = files_in!("bft");
 
 /// The built-in systems: name, system file, and the files beside it.

@@ -12,10 +12,12 @@ mod built_in;
 mod byzantine;
 mod compose;
 mod container;
+mod directory;
 mod error;
 pub mod image;
 mod install;
 pub mod kit;
+mod lab;
 pub mod maelstrom;
 mod paths;
 pub mod sql;
@@ -46,6 +48,7 @@ pub use cache::sdk_library;
 pub use compose::yaml::parse as parse_yaml;
 pub use compose::{env_file, translated};
 pub use container::{Container, Volume, is_compose, keys_of, recall_images};
+pub use directory::{as_typed, file_of, is_solution};
 pub use error::SystemError;
 pub use install::build::{assume_built, build, build_client, build_decoder, force_rebuilds};
 pub use install::cache;
@@ -226,6 +229,9 @@ pub struct System {
     /// reason. Such a case still runs, and is skipped if no run reaches its situation.
     #[serde(default)]
     pub impossible_cases: BTreeMap<String, String>,
+    /// What this setup leaves untested, which each verdict then lists.
+    #[serde(default)]
+    pub not_covered: Vec<String>,
     /// The signal of a graceful shutdown, with placeholders.
     #[serde(default)]
     pub stop_signal: Option<String>,
@@ -345,17 +351,15 @@ pub fn built_in_names() -> Vec<&'static str> {
     BUILT_IN.iter().map(|(name, ..)| *name).collect()
 }
 
-impl Backend {}
-
 impl System {
-    /// Loads a built-in system by name, or a system file, Compose file or Maelstrom node by path. A
-    /// suffix `@VERSION` selects a version.
+    /// Loads a built-in system by name, or a system file, Compose file, Maelstrom node or directory
+    /// by path. A suffix `@VERSION` selects a version.
     ///
     /// # Errors
     /// The system is unknown, or its file is unreadable or invalid.
     pub fn load(name: &str) -> Result<System, SystemError> {
         let (name_or_path, version) = split_version(name);
-        System::load_latest(name_or_path)?.at_version(name_or_path, version)
+        System::load_latest(&file_of(name_or_path)?)?.at_version(name_or_path, version)
     }
 
     /// Like [`System::load`], for a run with this workload, or with the default one.

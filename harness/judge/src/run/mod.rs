@@ -7,6 +7,7 @@
 mod actions;
 mod activity;
 pub(super) mod alarms;
+pub(super) mod apply_order;
 pub(super) mod assertions;
 pub(super) mod commands;
 mod confidentiality;
@@ -280,6 +281,7 @@ impl RunJudge<'_> {
     fn check_system(&self, tested: Tested, scanned: &Scanned, found: &mut Collected) {
         let RunJudge { run, manifest, faults, damage, .. } = *self;
         let checks = &mut found.checks;
+        checks.extend(apply_order::check(run, manifest, damage));
         checks.extend(assertions::check(scanned, damage));
         if let Some(check) = checks.iter_mut().find(|it| it.name == commands::COMMANDS) {
             commands::require_oracle(check, manifest, scanned);

@@ -21,7 +21,9 @@ use cluster::secrets::seen;
 use serde::{Deserialize, Serialize};
 
 use super::run::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
-use super::{ASSERTIONS, AVAILABILITY, COMMANDS, CheckerChoice, LIVENESS, REGRESSION, REPLICAS};
+use super::{
+    APPLY_ORDER, ASSERTIONS, AVAILABILITY, COMMANDS, CheckerChoice, LIVENESS, REGRESSION, REPLICAS,
+};
 pub use cluster::host::crash_log::RACE;
 
 /// The check name in the signature of a crash, which `unexpected-exit` or `log-alarms` reports.
@@ -46,6 +48,7 @@ pub const THRESHOLDS: [&str; 3] = ["outage", "latency", "throughput"];
 const CHECKS: &[&str] = &[
     "linearizable",
     LIVENESS,
+    APPLY_ORDER,
     ASSERTIONS,
     AVAILABILITY,
     COMMANDS,

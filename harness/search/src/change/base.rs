@@ -15,7 +15,7 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use cluster::manifest::{Entry, Listing, Manifest};
-use cluster::system::{built_in_names, is_compose, split_version};
+use cluster::system::{built_in_names, file_of, is_compose, is_solution, split_version};
 use results::{Settings, Span};
 use tracer::origin::Runtime;
 
@@ -391,6 +391,9 @@ fn build(
     frontend: &dyn Frontend,
 ) -> Result<Prepared, UsageError> {
     let scenario = candidate.scenario().clone();
+    // Any other directory is a binary, such as a class path.
+    let solution = is_solution(name).then(|| file_of(name)).transpose().map_err(usage)?;
+    let name = solution.as_deref().unwrap_or(name);
     let (file, _) = split_version(name);
     let is_built_in = built_in_names().contains(&file) && !Path::new(name).is_file();
     if !(is_built_in || file.ends_with(".toml") || is_compose(file.as_ref())) {

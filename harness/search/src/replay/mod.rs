@@ -51,6 +51,8 @@ impl Replay {
     ) -> Result<Replay, UsageError> {
         let recorded = RunDir::open(&extracted(run, overrides)?).map_err(usage)?;
         let mut manifest = Manifest::read(&recorded.manifest()).map_err(usage)?;
+        let system = system.map(cluster::system::file_of).transpose().map_err(usage)?;
+        let system = system.as_deref();
         manifest.scenario = locate(&recorded, &manifest, system, overrides, frontend)?;
         let scenario = match manifest.scenario.mode {
             // The script of a case is explicit already, and its expectation needs all of it.

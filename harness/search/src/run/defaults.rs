@@ -309,7 +309,7 @@ fn resolve_with(
     mut scenario: PartialSettings,
     adapt: fn(System) -> System,
 ) -> Result<Resolution, Error> {
-    cluster::system::originals::fall_back(&mut scenario);
+    locate_files(&mut scenario);
     let gst = gst::Request::take(&mut scenario);
     let name = scenario.system.clone().unwrap_or_else(|| Settings::default().system);
     let system = System::load_for(&name, scenario.workload.as_deref()).ok().map(adapt);
@@ -354,13 +354,22 @@ fn resolve_with(
 /// # Errors
 /// As for [`resolve`].
 pub fn resolve_standalone(mut scenario: PartialSettings) -> Result<Settings, Error> {
-    cluster::system::originals::fall_back(&mut scenario);
+    locate_files(&mut scenario);
     let gst = gst::Request::take(&mut scenario).if_given();
     make_absolute(&mut scenario.binary, &mut scenario.upgrade_to);
     let mut resolved = scenario.resolve()?;
     gst.map_or(Ok(()), |gst| gst.apply(&mut resolved))?;
     omitted::supply(&mut resolved);
     Ok(resolved)
+}
+
+/// Replaces missing files by their copies, and a directory by its system file. An error is reported when
+/// the system is built.
+fn locate_files(scenario: &mut PartialSettings) {
+    cluster::system::originals::fall_back(scenario);
+    if let Some(Ok(file)) = scenario.system.as_deref().map(cluster::system::file_of) {
+        scenario.system = Some(file);
+    }
 }
 
 /// Makes these keys' paths absolute: nodes and replays have other working directories.

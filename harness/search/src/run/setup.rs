@@ -230,6 +230,8 @@ impl Prepared {
         manifest.internal.catalogues = self.catalogues();
         manifest.internal.untested_parts = self.untested_parts();
         manifest.internal.untested_parts.extend(self.untested_power_loss(seed));
+        manifest.internal.untested_parts.extend_from_slice(&self.built.system.not_covered);
+        manifest.internal.has_apply_lines = self.offers("apply-lines");
         manifest.internal.silences = Some(Default::default());
         manifest.internal.quorum = Some(self.quorum(seed, nodes));
         manifest.internal.has_sql = self.built.system.sql().is_some();

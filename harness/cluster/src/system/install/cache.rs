@@ -2,7 +2,7 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use crate::system::{SystemError, files_of};
+use crate::system::{File, SystemError, files_of};
 
 /// Overrides the default, `whitewater` in the user's cache directory.
 const VARIABLE: &str = "WHITEWATER_CACHE";
@@ -58,10 +58,11 @@ pub fn sdk_library() -> Result<PathBuf, SystemError> {
 /// # Errors
 /// The cache is not writable.
 pub(crate) fn write_files(system: &str) -> Result<Option<PathBuf>, SystemError> {
-    let files = files_of(system).unwrap_or_default();
-    if files.is_empty() {
-        return Ok(None);
-    }
+    files_of(system).filter(|it| !it.is_empty()).map(|files| extract(system, files)).transpose()
+}
+
+/// Extracts embedded files, and returns their directory.
+pub(in crate::system) fn extract(system: &str, files: &[File]) -> Result<PathBuf, SystemError> {
     let mut digest = blake3::Hasher::new();
     for (name, text) in files {
         digest.update(name.as_bytes()).update(&[0]).update(text.as_bytes()).update(&[0]);
@@ -81,7 +82,7 @@ pub(crate) fn write_files(system: &str) -> Result<Option<PathBuf>, SystemError> 
         Ok(())
     };
     match write(&folder) {
-        Ok(()) => Ok(Some(folder)),
+        Ok(()) => Ok(folder),
         Err(source) => Err(SystemError::Cache { path: folder, source }),
     }
 }

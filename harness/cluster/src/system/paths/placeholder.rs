@@ -76,6 +76,7 @@ impl Places {
     /// The files of a built-in system cannot be written.
     pub fn of_system(mut self, name: &str, system: &System) -> Result<Places, SystemError> {
         let (name_or_path, _) = split_version(name);
+        let name_or_path = &*crate::system::file_of(name_or_path)?;
         let file = Path::new(name_or_path).canonicalize().ok().filter(|path| path.is_file());
         // As in `System::load`, a built-in name wins over a file, which may be that product's binary.
         let file = file.filter(|_| !crate::system::built_in_names().contains(&name_or_path));

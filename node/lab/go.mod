@@ -1,0 +1,3 @@
+module whitewater.lab
+
+go 1.18

@@ -1,0 +1,27 @@
+// Package hooks connects the code that is linked into a solution with the node that runs it.
+package hooks
+
+import (
+	"os"
+	"syscall"
+	"unsafe"
+)
+
+// The node sets these before it calls Make.
+var (
+	// Outside runs before each lock and after each unlock. It may sleep.
+	Outside = func(lock unsafe.Pointer) {}
+	// Locked runs just after a write lock, and Unlocking just before its unlock.
+	Locked    = func(lock unsafe.Pointer) {}
+	Unlocking = func(lock unsafe.Pointer) {}
+)
+
+// Stdout is the original standard output, which carries the protocol. What a solution prints goes to
+// the node's log instead. Its packages import this one, so the exchange precedes their initializers.
+var Stdout = func() *os.File {
+	original, err := syscall.Dup(1)
+	if err != nil || syscall.Dup3(2, 1, 0) != nil {
+		panic("cannot redirect standard output")
+	}
+	return os.NewFile(uintptr(original), "stdout")
+}()

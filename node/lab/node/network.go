@@ -1,0 +1,117 @@
+package node
+
+import (
+	"sync"
+	"time"
+
+	"whitewater.lab/solution"
+)
+
+// A follower names the leader to clients for this long after its last AppendEntries.
+const hintLifetime = 200 * time.Millisecond
+
+// rpc is a request if it has a method, and otherwise a reply.
+type rpc struct {
+	Call   uint64 `json:"call"`
+	Method string `json:"method"`
+	Data   []byte `json:"data"`
+}
+
+// network carries the solution's RPCs as whitewater's messages.
+type network struct {
+	callsMutex sync.Mutex
+	calls      map[uint64]chan []byte
+	lastCall   uint64
+	leader     string
+	heard      time.Time
+}
+
+// call is ClientEnd.Call. It fails if no reply arrives within a random part of the timeout.
+func (n *node) call(to int, method string, args, reply any) bool {
+	<-n.ready
+	n.delays.maybe()
+	request := solution.Encode(args)
+	if n.nodes[to] == n.ID {
+		_, answer := n.peer.Handle(method, request)
+		solution.Decode(solution.Encode(answer), reply)
+		return true
+	}
+
+	answered := make(chan []byte, 1)
+	n.callsMutex.Lock()
+	n.lastCall++
+	id := n.lastCall
+	n.calls[id] = answered
+	n.callsMutex.Unlock()
+
+	// The summary is for the reader of the message log.
+	body := solution.Summarize(args)
+	body["type"], body["call"], body["method"], body["data"] = solution.Kind(method, args), id, method, request
+	n.send(n.nodes[to], body)
+
+	limit := time.Duration(n.Options.RPCTimeoutMs) * time.Millisecond
+	timer := time.NewTimer(limit/2 + n.delays.below(limit/2))
+	defer timer.Stop()
+	select {
+	case answer := <-answered:
+		solution.Decode(answer, reply)
+		return true
+	case <-timer.C:
+		n.complete(rpc{Call: id})
+		return false
+	}
+}
+
+// complete passes a reply to its Call, if that still waits.
+func (n *node) complete(reply rpc) {
+	select {
+	case <-n.ready:
+	default: // It is for an earlier incarnation.
+		return
+	}
+
+	n.callsMutex.Lock()
+	defer n.callsMutex.Unlock()
+	if answered, isWaiting := n.calls[reply.Call]; isWaiting {
+		delete(n.calls, reply.Call)
+		answered <- reply.Data
+	}
+}
+
+func (n *node) answer(from, kind string, request rpc) {
+	<-n.ready
+	args, reply := n.peer.Handle(request.Method, request.Data)
+	body := solution.Summarize(reply)
+
+	switch agrees := body.Agrees(); {
+	case kind == solution.RequestVote:
+		body["type"] = "vote"
+		if term, isKnown := solution.Summarize(args).Term(); isKnown && agrees && !solution.Mentions(request.Method, "pre") {
+			n.observer.granted(vote{term, n.number(from)})
+		}
+	case kind == solution.AppendEntries && agrees:
+		body["type"] = "append_ok"
+		n.callsMutex.Lock()
+		n.leader, n.heard = from, time.Now()
+		n.callsMutex.Unlock()
+	case kind == solution.AppendEntries:
+		body["type"] = "append_conflict"
+	case kind == solution.InstallSnapshot:
+		body["type"] = "snapshot_reply"
+	default:
+		body["type"] = kind + "_reply"
+	}
+
+	body["call"], body["data"] = request.Call, solution.Encode(reply)
+	n.send(from, body)
+}
+
+// leaderHint returns "" if the node has not heard from a leader lately.
+func (n *node) leaderHint() string {
+	n.callsMutex.Lock()
+	defer n.callsMutex.Unlock()
+	if time.Since(n.heard) > hintLifetime {
+		return ""
+	}
+	return n.leader
+}
