@@ -14,7 +14,7 @@
 //! trace, provided that the voter traces votes and its trace has no gap.
 //!
 //! State lines: every printed vote binds, but a node may replace it with the term's winner. A
-//! leader's own vote must be durable (see `own_votes.rs`).
+//! leader's own vote must be durable, and a defeated candidate's does not bind (see `own_votes.rs`).
 //!
 //! Cost: O(log n) per event. All n elections and votes are kept in memory.
 
@@ -327,6 +327,7 @@ impl ElectionSafety {
 
         let own_votes = self.votes.iter().filter(|(key, it)| it.contains_key(names.name(key.1)));
         let candidacies = BTreeSet::from_iter(own_votes.map(|(key, _)| *key));
+        self.remove_unused_own_votes(cluster);
         for (&(term, voter), candidates) in &mut self.votes {
             // Facts parsed from a product's log may name all candidates by its internal ids. Such
             // unknown names are not a tracing fault.

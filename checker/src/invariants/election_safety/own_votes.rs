@@ -4,7 +4,8 @@
 //! every rival's log outdated, the node can restart and elect a second leader of the term.
 //!
 //! The other roles imply no more than the other rules check. A candidate without a vote may be
-//! asking for pre-votes, and a follower may store entries before their term.
+//! asking for pre-votes, and a follower may store entries before their term. A candidate that has
+//! given up may vote again, because only it could have counted its own vote.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +13,7 @@ use protocol::trace::TraceKind;
 
 use super::ElectionSafety;
 use crate::invariants::anomaly;
+use crate::invariants::cluster::Cluster;
 use crate::invariants::finding::{Focus, Witness};
 use crate::invariants::place::{NodeIndex, Place};
 use crate::invariants::rule::Traced;
@@ -21,10 +23,26 @@ use crate::invariants::violation::{Violation, Violations};
 pub(super) struct OwnVotes {
     /// The term and event of each node's latest candidacy since its start.
     candidacies: BTreeMap<NodeIndex, (u64, Place)>,
+    /// By term and node, where a candidate became a follower within that term.
+    defeats: BTreeMap<(u64, NodeIndex), Place>,
     pub violations: Violations,
 }
 
 impl ElectionSafety {
+    /// Discards the own vote of each candidate that gave up before it voted again, and never led the term.
+    pub(super) fn remove_unused_own_votes(&mut self, cluster: &Cluster) {
+        for (&(term, node), defeat) in &self.own_votes.defeats {
+            let name = cluster.names.name(node);
+            let has_led = self.leaders.get(&term).is_some_and(|it| it.contains_key(&node));
+            let Some(votes) = self.votes.get_mut(&(term, node)).filter(|it| it.len() > 1) else {
+                continue;
+            };
+            if !has_led && votes.iter().all(|(to, place)| to == name || place > defeat) {
+                votes.remove(name);
+            }
+        }
+    }
+
     pub(super) fn check_own_vote(&mut self, Traced { node, event, cluster }: Traced<'_>) {
         let (name, term, place) =
             (&event.head.node, event.head.term, Place::new(node, &event.head));
@@ -34,6 +52,13 @@ impl ElectionSafety {
         let (anomaly, why, events) = match &event.kind {
             TraceKind::Step(step) if step.role == "candidate" => {
                 self.own_votes.candidacies.insert(node, (term, place));
+                return;
+            }
+
+            TraceKind::Step(step) if step.role == "follower" => {
+                if self.votes.get(&(term, node)).is_some_and(|it| it.contains_key(name)) {
+                    self.own_votes.defeats.entry((term, node)).or_insert(place);
+                }
                 return;
             }
 

@@ -88,6 +88,10 @@ fn lines_with_an_innocent_path_between_them_are_valid() {
             "3 1 3 candidate 0 -; 3 restarts; 3 1 1 follower 0 -",
         ),
         (
+            "a candidate gives up, and votes for a rival that loses too",
+            "2 2 2 candidate 1 1; 3 2 3 candidate 0 -; 3 2 - follower 0 -; 3 2 2 follower 0 -",
+        ),
+        (
             "a voter clears its vote, and crashes before its line",
             "3 1 1 follower 0 -; 2 1 - follower 1 1; 3 restarts; 3 1 - follower 0 -",
         ),
@@ -178,6 +182,11 @@ fn printed_states_prove_violations() {
     for (invariant, expected, script) in [
         (ElectionSafety, "is led by", "3 1 3 leader 0 -"),
         (ElectionSafety, "double vote", "3 1 3 candidate 0 -; 2 1 3 follower 1 1"),
+        (
+            ElectionSafety,
+            "double vote",
+            "2 2 2 candidate 1 1; 3 2 3 candidate 0 -; 3 2 2 candidate 0 -",
+        ),
         (
             ElectionSafety,
             "not a quorum",
