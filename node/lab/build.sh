@@ -1,6 +1,6 @@
 #!/bin/sh
 # Usage: build.sh ROOT PACKAGE OUT WHITEWATER
-# Checks Go's version, and runs ./build.
+# Checks Go's version, and runs ./builder.
 set -eu
 cd "$(dirname "$0")"
 # The user's settings are for their own module.
@@ -10,5 +10,5 @@ if ! (cd / && go list -f '{{context.ReleaseTags}}' runtime) | grep -qw 'go1\.18'
   echo "this needs Go 1.18 or later, and found $(go version): see https://go.dev/doc/install" >&2
   exit 1
 fi
-go build -buildvcs=false -o "$3/builder" ./build
+go build -buildvcs=false -o "$3/builder" ./builder
 exec "$3/builder" "$PWD" "$@"

@@ -38,7 +38,12 @@ impl Frontend for Terminal {
     }
 
     fn set_up(&self, scenario: Settings) -> Result<Prepared, SetupError> {
-        output::print_step(&format!("preparing system {}", scenario.system));
+        let original = cluster::system::originals::name_of(&scenario.system);
+        let name = original.filter(|it| cluster::system::is_solution(it));
+        output::print_step(&format!(
+            "preparing system {}",
+            name.as_ref().unwrap_or(&scenario.system)
+        ));
         let mut progress = Progress::new();
         let prepared = Prepared::new_watched(scenario, &mut |line| progress.show(line))?;
         search::executor::launcher::require_privileges(&prepared)?;

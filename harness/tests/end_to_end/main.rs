@@ -57,6 +57,7 @@ mod isolation_levels;
 mod jvm;
 mod kits;
 mod known_failures;
+mod lab;
 mod lockstep;
 mod logs;
 mod maelstrom;

@@ -3,6 +3,7 @@ package hooks
 
 import (
 	"os"
+	"strconv"
 	"syscall"
 	"unsafe"
 )
@@ -17,7 +18,7 @@ var (
 )
 
 // Stdout is the original standard output, which carries the protocol. What a solution prints goes to
-// the node's log instead. Its packages import this one, so the exchange precedes their initializers.
+// the node's log instead. All its packages import this one, so the exchange precedes their initializers.
 var Stdout = func() *os.File {
 	original, err := syscall.Dup(1)
 	if err != nil || syscall.Dup3(2, 1, 0) != nil {
@@ -25,3 +26,15 @@ var Stdout = func() *os.File {
 	}
 	return os.NewFile(uintptr(original), "stdout")
 }()
+
+// The course's tests restart a peer within one process, so a solution may expect to create its debug logs
+// only once. Each process therefore gets an empty working directory.
+func init() {
+	for number := 0; ; number++ {
+		name := "work." + strconv.Itoa(number)
+		if err := os.Mkdir(name, 0o755); !os.IsExist(err) {
+			_ = os.Chdir(name)
+			return
+		}
+	}
+}

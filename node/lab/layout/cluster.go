@@ -26,8 +26,8 @@ const (
 // cluster is three peers in this process, as in the course's tests.
 type cluster struct {
 	solution.Solution
-	// onVote runs when a peer has granted a vote in a new term.
-	onVote func(voter, candidate int)
+	// onVote runs when a peer has granted a vote.
+	onVote func(voter, candidate, term int)
 
 	mutex      sync.Mutex
 	peers      [peers]*solution.Peer
@@ -39,6 +39,8 @@ type cluster struct {
 	// terms has the term that Start returned for each command, and commands what applyCh delivered.
 	terms    map[string]int
 	commands map[int]Entry
+	// proposed has the indexes that Start returned.
+	proposed map[int]bool
 }
 
 func (c *cluster) locked(do func()) {
@@ -89,15 +91,9 @@ func (c *cluster) call(from, to int, method string, args, reply any) bool {
 	})
 
 	if peer != nil {
-		isVote, before := solution.Kind(method, args) == solution.RequestVote && from != to, 0
-		if isVote {
-			before, _ = peer.GetState()
-		}
 		_, answer := peer.Handle(method, request)
-		if isVote && solution.Summarize(answer).Agrees() {
-			if term, _ := peer.GetState(); term > before {
-				c.onVote(to, from)
-			}
+		if term, isBallot := solution.Ballot(method, args); isBallot && from != to && solution.Summarize(answer).Agrees() {
+			c.onVote(to, from, term)
 		}
 		if isAnswered {
 			solution.Decode(solution.Encode(answer), reply)
@@ -169,6 +165,7 @@ func (c *cluster) propose(leader, count int) (last int) {
 			c.terms[command] = term
 		})
 		last, _ = c.peers[leader].Propose(command)
+		c.proposed[last] = true
 	}
 	return last
 }

@@ -31,7 +31,7 @@ type experiment struct {
 // hang in it. The last report is the result.
 func Find(s solution.Solution, report func(Layout)) {
 	e := &experiment{result: Unknown(), report: report}
-	e.cluster = &cluster{Solution: s, onVote: e.testVote, isolated: nobody, terms: map[string]int{}, commands: map[int]Entry{}}
+	e.cluster = &cluster{Solution: s, onVote: e.testVote, isolated: nobody, terms: map[string]int{}, commands: map[int]Entry{}, proposed: map[int]bool{}}
 	defer func() {
 		if cause := recover(); cause != nil && cause != (stuck{}) {
 			panic(cause)
@@ -90,9 +90,9 @@ func (e *experiment) end(problem string) {
 			best = next
 		}
 	}
-	// Without votes to test it, any field would pass.
-	if best.ShowsGrants = e.votes > 0; !best.ShowsGrants {
-		best.Vote = Number{}
+	// A leader whose votes go unseen would be accused of lacking a majority.
+	if e.votes == 0 && problem == "" {
+		problem = "no RPC is recognised as RequestVote, with the fields Term and VoteGranted"
 	}
 
 	best.Problem, best.Stage = problem, best.Stage+1
@@ -106,6 +106,9 @@ func (e *experiment) start() {
 		if e.boot(me, nil); me == 0 {
 			e.candidates = candidatesOf(e.peers[0].Struct.Type())
 			e.result.Snapshots = e.peers[0].HasSnapshots()
+			if term, _ := e.peers[0].GetState(); term < 0 {
+				e.result.TermOffset = -term
+			}
 			e.test(fact{raft: e.peers[0].Struct, moment: fresh})
 		}
 	}
@@ -116,6 +119,11 @@ func (e *experiment) start() {
 func (e *experiment) replicate(now view) view {
 	now = e.settle(e.propose(now.leader, entriesPerTerm+now.term%5))
 	e.testAll(settled)
+
+	for index, delivered := 1, e.delivered(); index < now.applied; index++ {
+		_, isDelivered := delivered[index]
+		e.result.SkipsOwnEntries = e.result.SkipsOwnEntries || !isDelivered && !e.proposed[index]
+	}
 	return now
 }
 
@@ -228,10 +236,11 @@ func (e *experiment) testAll(moment moment) {
 	}
 }
 
-func (e *experiment) testVote(voter, candidate int) {
-	f := e.fact(voter, voted)
-	f.vote = candidate
-	e.test(f)
+func (e *experiment) testVote(voter, candidate, term int) {
+	if f := e.fact(voter, voted); f.term == term {
+		f.vote = candidate
+		e.test(f)
+	}
 }
 
 func (e *experiment) test(f fact) {

@@ -47,7 +47,7 @@ const (
 	settled moment = iota
 	// fresh: Make has just returned, with an empty Persister.
 	fresh
-	// voted: it has just granted a vote in a new term.
+	// voted: it has just granted a vote.
 	voted
 	// unacknowledged: the leader has entries after last, and gets no replies.
 	unacknowledged

@@ -19,6 +19,8 @@ type Layout struct {
 	// A part counts as present until the experiment shows that it is missing, so that a bug cannot
 	// exempt it from testing.
 	Replicates, Persists, Snapshots bool
+	// SkipsOwnEntries says that applyCh has gaps at the entries that the solution adds itself.
+	SkipsOwnEntries bool
 	// ElectionTimeoutMs is the longest that the experiment has seen.
 	ElectionTimeoutMs int
 	// Problem says why the experiment did not reach its end.
@@ -30,8 +32,8 @@ type Layout struct {
 	Stage      int
 	IsComplete bool
 
-	// ShowsGrants says that the replies to RequestVote are understood.
-	ShowsGrants bool
+	// TermOffset is added to all terms, because state lines have no negative ones.
+	TermOffset int
 
 	Log, Role, Match Path
 	// These lead from an element of the log.

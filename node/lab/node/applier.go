@@ -6,8 +6,8 @@ import (
 	"whitewater.lab/solution"
 )
 
-// applier reads applyCh. It logs each delivery for the check apply-order, and keeps the service's state
-// safe from those that are out of order.
+// applier reads applyCh. It logs each delivery for the check apply-order. The service ignores
+// what it is past, and goes on after a gap.
 type applier struct {
 	// previous is the last delivery, or the snapshot that the service started from.
 	previous point
@@ -35,7 +35,8 @@ func (n *node) applyAll() {
 		}
 		// The course's services call Snapshot from this goroutine too.
 		if snapshot := n.apply(delivery); snapshot != nil {
-			n.peer.Snapshot(delivery.Index, snapshot)
+			log.flush()
+			n.peer.Snapshot(n.snapshotIndex, snapshot)
 		}
 	}
 }
@@ -60,13 +61,16 @@ func (n *node) apply(delivery solution.Delivery) []byte {
 		return nil
 	}
 
-	if delivery.Index != n.state.Index+1 {
+	if isRepeated {
 		n.record(point{"command", delivery.Index}, nil)
 		return nil
 	}
-	n.state.Index, n.state.Chain = delivery.Index, hash(fmt.Sprint(n.state.Chain, delivery.Command))
-	n.record(point{"command", delivery.Index}, &n.state)
+	// A gap proves nothing if the solution leaves out its own entries.
+	if n.layout.SkipsOwnEntries && n.previous.index == n.state.Index {
+		n.previous.index = delivery.Index - 1
+	}
 	n.execute(delivery.Index, delivery.Command)
+	n.record(point{"command", delivery.Index}, &n.state)
 
 	interval := n.Options.SnapshotEntries
 	if !n.layout.Snapshots || !n.peer.HasSnapshots() || interval == 0 || n.state.Index-n.snapshotIndex < interval {

@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unsafe"
 )
@@ -27,10 +28,11 @@ type delays struct {
 	mutex  sync.Mutex
 	random *rand.Rand
 	// runSeed selects the places, which are then the same on all nodes.
-	runSeed uint64
-	longest time.Duration
-	places  map[callers]*place
-	spins   int
+	runSeed     uint64
+	longest     time.Duration
+	places      map[callers]*place
+	spins       int
+	suspensions int32
 }
 
 // callers is deep enough to reach the solution's code from a sync.Cond or a wrapper of its lock.
@@ -53,6 +55,12 @@ func (d *delays) below(limit time.Duration) time.Duration {
 	return time.Duration(d.random.Int63n(int64(limit) + 1))
 }
 
+// suspend stops all delays, until its result is called.
+func (d *delays) suspend() (resume func()) {
+	atomic.AddInt32(&d.suspensions, 1)
+	return func() { atomic.AddInt32(&d.suspensions, -1) }
+}
+
 func (d *delays) outside(unsafe.Pointer) { d.maybe() }
 
 // maybe delays the calling goroutine, if its place is selected and has rested.
@@ -64,7 +72,7 @@ func (d *delays) draw() time.Duration {
 	if d.spins++; d.spins%spinsPerSleep == 0 {
 		return spinSleep
 	}
-	if d.longest == 0 {
+	if d.longest == 0 || atomic.LoadInt32(&d.suspensions) > 0 {
 		return 0
 	}
 

@@ -29,8 +29,11 @@ type record struct {
 
 type vote struct{ Term, Candidate int }
 
+// noTerm is below all terms. Some solutions begin with -1.
+const noTerm = -2
+
 func openDisk(directory string) *disk {
-	d := &disk{}
+	d := &disk{saved: record{Granted: vote{Term: noTerm}}}
 	for slot := range d.files {
 		path := filepath.Join(directory, fmt.Sprint("persister.", slot))
 		file, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o644)

@@ -7,9 +7,6 @@ import (
 	"whitewater.lab/solution"
 )
 
-// A follower names the leader to clients for this long after its last AppendEntries.
-const hintLifetime = 200 * time.Millisecond
-
 // rpc is a request if it has a method, and otherwise a reply.
 type rpc struct {
 	Call   uint64 `json:"call"`
@@ -44,6 +41,9 @@ func (n *node) call(to int, method string, args, reply any) bool {
 	n.calls[id] = answered
 	n.callsMutex.Unlock()
 
+	if term, isBallot := solution.Ballot(method, args); isBallot {
+		n.observer.campaigns(term)
+	}
 	// The summary is for the reader of the message log.
 	body := solution.Summarize(args)
 	body["type"], body["call"], body["method"], body["data"] = solution.Kind(method, args), id, method, request
@@ -80,20 +80,25 @@ func (n *node) complete(reply rpc) {
 
 func (n *node) answer(from, kind string, request rpc) {
 	<-n.ready
+	if kind == solution.RequestVote {
+		// After a delay, the peer may be in a later term, and its vote could no longer be shown.
+		defer n.delays.suspend()()
+	} else {
+		n.callsMutex.Lock()
+		n.leader, n.heard = from, time.Now()
+		n.callsMutex.Unlock()
+	}
 	args, reply := n.peer.Handle(request.Method, request.Data)
 	body := solution.Summarize(reply)
 
 	switch agrees := body.Agrees(); {
 	case kind == solution.RequestVote:
 		body["type"] = "vote"
-		if term, isKnown := solution.Summarize(args).Term(); isKnown && agrees && !solution.Mentions(request.Method, "pre") {
+		if term, isBallot := solution.Ballot(request.Method, args); isBallot && agrees {
 			n.observer.granted(vote{term, n.number(from)})
 		}
 	case kind == solution.AppendEntries && agrees:
 		body["type"] = "append_ok"
-		n.callsMutex.Lock()
-		n.leader, n.heard = from, time.Now()
-		n.callsMutex.Unlock()
 	case kind == solution.AppendEntries:
 		body["type"] = "append_conflict"
 	case kind == solution.InstallSnapshot:
@@ -106,11 +111,11 @@ func (n *node) answer(from, kind string, request rpc) {
 	n.send(from, body)
 }
 
-// leaderHint returns "" if the node has not heard from a leader lately.
-func (n *node) leaderHint() string {
+// leaderWithin returns "" if the node has not heard from a leader for that long.
+func (n *node) leaderWithin(age time.Duration) string {
 	n.callsMutex.Lock()
 	defer n.callsMutex.Unlock()
-	if time.Since(n.heard) > hintLifetime {
+	if time.Since(n.heard) > age {
 		return ""
 	}
 	return n.leader

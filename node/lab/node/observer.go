@@ -15,7 +15,7 @@ import (
 // It reads the term and the log when the solution saves them, so it shows only what is durable. It reads
 // the role, the commit index and the match indexes while no lock in the Raft struct is held, so it sees
 // no change half made. It shows a vote only once the vote counts: solutions may store one and then
-// refuse it, or clear their own after a defeat, and both are harmless.
+// refuse it, or save a new term with the last term's vote, and both are harmless.
 type observer struct {
 	layout *layout.Layout
 	nodes  []string
@@ -69,7 +69,7 @@ func (o *observer) begin(peer *solution.Peer) {
 	}
 	o.mutex.Lock()
 	defer o.mutex.Unlock()
-	o.peer, o.counted = peer, o.disk.saved.Granted
+	o.peer, o.counted, o.confirmed, o.led = peer, o.disk.saved.Granted, noTerm, noTerm
 	for lock := range o.held {
 		if !solution.Holds(peer.Struct, lock) {
 			delete(o.held, lock)
@@ -112,13 +112,24 @@ func (o *observer) saved() {
 func (o *observer) granted(v vote) {
 	o.mutex.Lock()
 	defer o.mutex.Unlock()
-	if o.peer == nil || !o.layout.ShowsGrants {
+	// With an entry of that term, the election is over, and the line would show the vote beside a later log.
+	if o.peer == nil || len(o.durable.entries) > 0 && o.durable.at(o.durable.last()).Term == v.Term {
 		return
 	}
 	// The fields have other values after a pre-vote, or if the peer has moved on.
 	if v.Term == o.read(o.layout.Term) && (!o.layout.HasVote() || v.Candidate == o.read(o.layout.Vote)) {
 		o.count(v)
 		o.update()
+	}
+}
+
+// campaigns runs before each request for a vote. The first of a term makes the candidate's own vote count.
+func (o *observer) campaigns(term int) {
+	o.mutex.Lock()
+	defer o.mutex.Unlock()
+	hasVoted := o.durable.vote == o.me || !o.layout.HasVote()
+	if o.peer != nil && term == o.durable.term && term > o.counted.Term && hasVoted {
+		o.count(vote{term, o.me})
 	}
 }
 
@@ -227,7 +238,7 @@ func (o *observer) update() {
 	if state.Commit < d.snapshotIndex {
 		state.Commit = d.snapshotIndex
 	}
-	if d.term > 0 && o.counted == (vote{d.term, d.vote}) {
+	if o.counted == (vote{d.term, d.vote}) {
 		state.Vote = &o.nodes[d.vote]
 	}
 	if v.term == d.term && v.role != "" {
@@ -241,7 +252,7 @@ func (o *observer) update() {
 	if state.Role == "leader" {
 		match = o.explainingMatch(state.Commit)
 	}
-	o.print(state, d, o.nodes, match)
+	o.print(state, d, o.nodes, match, o.layout.TermOffset)
 }
 
 // explainingMatch returns the peers' match indexes if a majority of them reaches the commit index.

@@ -2,6 +2,7 @@ package node
 
 import (
 	"encoding/json"
+	"fmt"
 	"sync"
 	"time"
 
@@ -18,9 +19,15 @@ const (
 	preconditionFailed = 22
 )
 
-// A node that knows no leader refuses after this time. Otherwise the clients' retries would be nine in
-// ten of all messages.
-const refusalDelay = 100 * time.Millisecond
+const (
+	// A follower names the leader to clients for this long after its last AppendEntries.
+	hintLifetime = 200 * time.Millisecond
+	// A node that knows no leader refuses after this time. Otherwise the clients' retries would be nine in
+	// ten of all messages.
+	refusalDelay = 100 * time.Millisecond
+	// No heartbeat of a solution is slower than this.
+	heartbeatMax = time.Second
+)
 
 // request is a client's request. Its JSON is the command in the log.
 type request struct {
@@ -31,6 +38,7 @@ type request struct {
 	Value  json.RawMessage `json:"value,omitempty"`
 	From   json.RawMessage `json:"from,omitempty"`
 	To     json.RawMessage `json:"to,omitempty"`
+	Echo   json.RawMessage `json:"echo,omitempty"`
 }
 
 // service is a key-value store, which sends reads through the log too.
@@ -62,6 +70,8 @@ func (n *node) serve(r request, isWellFormed bool) {
 			body["role"] = "leader"
 		}
 		n.reply(r, body)
+	case r.Type == "echo":
+		n.reply(r, n.echo(r))
 	case r.Type != "read" && r.Type != "write" && r.Type != "cas" && r.Type != "":
 		n.reply(r, failure(notSupported, "unknown type"))
 	case !isWellFormed || r.Key == nil || r.Type == "write" && r.Value == nil || r.Type == "cas" && (r.From == nil || r.To == nil):
@@ -69,6 +79,15 @@ func (n *node) serve(r request, isWellFormed bool) {
 	default:
 		n.propose(r)
 	}
+}
+
+// echo is the workload of a solution that only elects leaders. It succeeds while the node has one.
+func (n *node) echo(r request) fields {
+	if _, isLeader := n.peer.GetState(); isLeader || n.leaderWithin(heartbeatMax) != "" {
+		return fields{"type": "echo_ok", "echo": r.Echo}
+	}
+	time.Sleep(refusalDelay)
+	return failure(unavailable, "no leader")
 }
 
 func (n *node) propose(r request) {
@@ -93,7 +112,7 @@ func (n *node) propose(r request) {
 	}
 
 	body := failure(unavailable, "not the leader")
-	if leader := n.leaderHint(); leader != "" {
+	if leader := n.leaderWithin(hintLifetime); leader != "" {
 		body["leader"] = leader
 	} else {
 		time.Sleep(refusalDelay)
@@ -103,6 +122,7 @@ func (n *node) propose(r request) {
 
 // execute applies the command at an index, and answers the clients that wait for that index.
 func (n *node) execute(index int, command string) {
+	n.state.Index, n.state.Chain = index, hash(fmt.Sprint(n.state.Chain, command))
 	finish := func(command string, body fields) {
 		if r, isWaiting := n.waiting[command]; isWaiting {
 			delete(n.waiting, command)

@@ -41,20 +41,24 @@ func (p *printer) isNew(s state, d *durable) bool {
 	return p.seq == 0 || s != p.printed || p.firstChanged(d) <= d.last()
 }
 
-func (p *printer) print(s state, d *durable, voters []string, match map[string]int) {
+func (p *printer) print(s state, d *durable, voters []string, match map[string]int, termOffset int) {
 	entries := [][3]any{}
 	for index := p.firstChanged(d); index <= d.last(); index++ {
 		entry := d.at(index)
-		entries = append(entries, [3]any{index, entry.Term, fmt.Sprintf("%08x", uint32(hash(entry.Command)))})
+		entries = append(entries, [3]any{index, entry.Term + termOffset, fmt.Sprintf("%08x", uint32(hash(entry.Command)))})
 	}
 
+	shown := s
+	if shown.Term += termOffset; s.SnapshotIndex > 0 {
+		shown.SnapshotTerm += termOffset
+	}
 	line, _ := json.Marshal(struct {
 		Seq int `json:"seq"`
 		state
 		Entries [][3]any       `json:"entries"`
 		Voters  []string       `json:"voters"`
 		Match   map[string]int `json:"match,omitempty"`
-	}{p.seq, s, entries, voters, match})
+	}{p.seq, shown, entries, voters, match})
 	log.add("whitewater_state %s", line)
 	log.flush()
 	p.seq, p.printed, p.printedLog, p.isLogChanged = p.seq+1, s, *d, false

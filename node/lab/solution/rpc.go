@@ -82,16 +82,21 @@ func isAgreement(name string) bool {
 		!Mentions(name, "pre", "not", "reject", "refus", "deni", "fail", "already")
 }
 
-// Term returns the term of the sender of a request, which must not be a pre-vote.
-func (s Summary) Term() (term int, isKnown bool) {
-	terms := 0
-	for name, value := range s {
+// Ballot returns the term in which a request asks for a vote. The result is false for a pre-vote, and for
+// any other RPC.
+func Ballot(method string, args any) (term int, isBallot bool) {
+	if Kind(method, args) != RequestVote || Mentions(method, "pre") {
+		return 0, false
+	}
+
+	// The sender's term is at least that of its last entry.
+	for name, value := range Summarize(args) {
 		if Mentions(name, "pre") && value == true {
 			return 0, false
 		}
-		if number, isNumber := value.(int); isNumber && Mentions(name, "term") && !Mentions(name, "log", "last", "prev", "snap") {
-			term, terms = number, terms+1
+		if number, isNumber := value.(int); isNumber && Mentions(name, "term") && (!isBallot || number > term) {
+			term, isBallot = number, true
 		}
 	}
-	return term, terms == 1
+	return term, isBallot
 }

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 )
 
-// State is the state of our service, a key-value store. Its JSON is the snapshot.
+// State is the state of our service, a key-value store.
 type State struct {
 	// Index is that of the last command.
 	Index int
@@ -14,9 +14,10 @@ type State struct {
 	Values map[string]json.RawMessage
 }
 
+// Snapshot begins with the index, like those of the course's tests, because some solutions decode that.
 func (s State) Snapshot() []byte {
 	data, _ := json.Marshal(s)
-	return data
+	return append(Encode(s.Index), data...)
 }
 
 // StateIn searches data for a snapshot, because some solutions wrap it in a record of their own.

@@ -19,6 +19,7 @@ use serde::Deserialize;
 
 use super::integrity::FileDamage;
 use crate::finding::{Checked, Examined, Finding, Findings};
+use crate::signature::Signature;
 
 pub const APPLY_ORDER: &str = "apply-order";
 
@@ -26,6 +27,7 @@ const MARKER: &str = "whitewater_apply ";
 
 const IN_ORDER: &str = "Figure 2 of the Raft paper (All Servers) applies the entries one by one, in the order of the log.";
 const ONE_SENDER: &str = "Send commands and snapshots on applyCh from one goroutine, and let a snapshot replace the commands that still wait.";
+const ONE_SAVE: &str = "Save the log and the snapshot together, and after a restart begin lastApplied at the snapshot's index.";
 
 /// A place in the sequence of commands.
 #[derive(Clone, Copy, Deserialize)]
@@ -41,14 +43,6 @@ impl Point {
     fn index(self) -> u64 {
         let (Point::Command(index) | Point::Snapshot(index) | Point::Start(index)) = self;
         index
-    }
-
-    fn circumstance(self) -> &'static str {
-        match self {
-            Point::Command(_) => "after a command",
-            Point::Snapshot(_) => "after a snapshot",
-            Point::Start(_) => "after a start",
-        }
     }
 }
 
@@ -69,7 +63,7 @@ impl fmt::Display for Point {
 struct Delivery {
     delivered: Point,
     after: Point,
-    /// The state that it has brought, unless it was a command out of order.
+    /// The state that it has brought, unless the service was past that command.
     state: Option<State>,
 }
 
@@ -82,7 +76,6 @@ struct State {
 
 struct Mistake {
     anomaly: &'static str,
-    circumstance: Option<&'static str>,
     /// What happened, as a sentence.
     event: String,
     rule: String,
@@ -94,12 +87,9 @@ impl Delivery {
         let Delivery { delivered, after, .. } = *self;
         let misordered = |anomaly, effect: String| Mistake {
             anomaly,
-            circumstance: Some(after.circumstance()),
             event: format!("{node} sent {delivered} on applyCh after {after}, {effect}."),
             rule: match after {
-                Point::Start(_) => format!(
-                    "{IN_ORDER} Save the log and the snapshot together, and start lastApplied at the snapshot's index."
-                ),
+                Point::Start(_) => format!("{IN_ORDER} {ONE_SENDER} {ONE_SAVE}"),
                 Point::Command(_) | Point::Snapshot(_) => format!("{IN_ORDER} {ONE_SENDER}"),
             },
         };
@@ -114,7 +104,6 @@ impl Delivery {
             }
             (Point::Snapshot(index), Some(state)) if state.index != index => Some(Mistake {
                 anomaly: "wrong-snapshot",
-                circumstance: None,
                 event: format!(
                     "{node} sent a snapshot on applyCh with SnapshotIndex {index}, but its data is {}.",
                     match state.index {
@@ -151,13 +140,10 @@ pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<C
 
     let clock = std::cell::LazyCell::new(|| RunTimes::read(run));
     let mut found = Vec::new();
-    for (Logged { node, offset, .. }, Mistake { anomaly, circumstance, event, rule }) in
-        mistakes(&all)
-    {
-        let (anomaly, circumstance) = (Some(anomaly.to_owned()), circumstance.map(str::to_owned));
-        let evidence = Evidence { anomaly, circumstance, ..Evidence::default() };
-        let finding = Finding::of_anomaly(APPLY_ORDER, rule, evidence).with_headline(&event);
-        found.push(finding.at(Some(node), clock.of_log(node, *offset)));
+    for (Logged { node, offset, .. }, Mistake { anomaly, event, rule }) in mistakes(&all) {
+        let signature = Signature::of_anomaly(APPLY_ORDER, anomaly, None);
+        let finding = Finding::new(APPLY_ORDER, signature, rule, Evidence::default());
+        found.push(finding.with_headline(&event).at(Some(node), clock.of_log(node, *offset)));
     }
     found.sort_by_key(|it| it.time_ns.unwrap_or(u64::MAX));
 
@@ -192,7 +178,7 @@ fn read<'a>(node: &'a NodeId, log: impl io::Read, all: &mut Vec<Logged<'a>>) -> 
     Ok(())
 }
 
-/// The first delivery of each node that is wrong by itself, and the lowest index at which two differ.
+/// The first delivery of each node that is wrong by itself, or else the lowest index at which two differ.
 /// Later ones mostly follow from these.
 fn mistakes<'a>(all: &'a [Logged<'a>]) -> Vec<(&'a Logged<'a>, Mistake)> {
     let (mut by_node, mut first_states, mut different) =
@@ -208,14 +194,13 @@ fn mistakes<'a>(all: &'a [Logged<'a>]) -> Vec<(&'a Logged<'a>, Mistake)> {
         }
     }
 
-    let different = different.pop_first().map(|(index, (logged, other))| {
+    let different = different.pop_first().filter(|_| by_node.is_empty()).map(|(index, (logged, other))| {
         let nodes = match other == logged.node {
             true => format!("Before and after a restart, {other}"),
             false => format!("{other} and {}", logged.node),
         };
         let mistake = Mistake {
             anomaly: "different-commands",
-            circumstance: None,
             event: format!("{nodes} sent different commands on applyCh, at or before index {index}."),
             rule: "That breaks State Machine Safety (Figure 3 of the Raft paper). An entry was applied before it was committed, or a committed one was lost.".to_owned(),
         };

@@ -94,7 +94,8 @@ pub fn check(
     }
 
     if Observed::read(run, manifest).ok().flatten().is_some_and(|it| it.from_states) {
-        checks.iter_mut().for_each(advise_on_states);
+        // The lab's state lines come from our adapter, so its users have none to correct.
+        checks.iter_mut().filter(|_| !manifest.internal.has_apply_lines).for_each(advise_on_states);
     } else if checks.iter().all(|it| it.verdict == CheckVerdict::Skipped) {
         not_covered.extend(unobserved_lines(run, manifest));
     }

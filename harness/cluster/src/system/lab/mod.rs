@@ -26,6 +26,7 @@ struct Found {
     replicates: bool,
     persists: bool,
     snapshots: bool,
+    skips_own_entries: bool,
     election_timeout_ms: i64,
     problem: String,
     unidentified: Option<Vec<String>>,
@@ -97,9 +98,15 @@ fn adapt(file: &mut Table, found: &Found) {
     let longest = &mut file["timing"]["election_timeout_ms_max"];
     *longest = found.election_timeout_ms.max(longest.as_integer().unwrap_or_default()).into();
 
+    if !found.replicates {
+        // The adapter answers an echo while its node has a leader.
+        file["defaults"].as_table_mut().map(|it| it.insert("workload".into(), "echo".into()));
+    }
+    if found.skips_own_entries {
+        not_covered.push("gaps on applyCh, because the solution skips its own entries".to_owned());
+    }
     if !found.persists {
         file["model"]["durable"] = false.into();
-        list(&mut file["defaults"]["faults"]).retain(|it| it.as_str() != Some("kill"));
         not_covered.push("crashes, because the solution saves nothing to its Persister".to_owned());
     }
     if !found.snapshots {
@@ -137,7 +144,7 @@ mod tests {
     use super::*;
 
     fn system_with(changes: &serde_json::Value) -> System {
-        let mut found = json!({ "IsTraced": true, "Spins": false, "Replicates": true, "Persists": true, "Snapshots": true,
+        let mut found = json!({ "IsTraced": true, "Spins": false, "SkipsOwnEntries": false, "Replicates": true, "Persists": true, "Snapshots": true,
             "ElectionTimeoutMs": 500, "Problem": "" });
         found.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
         let mut file = LAB_SYSTEM.parse().unwrap();
@@ -152,7 +159,6 @@ mod tests {
 
         let early = system_with(&json!({ "Persists": false, "Snapshots": false }));
         assert!(!early.model.durable && !early.options.contains_key("snapshot_entries"));
-        assert!(!format!("{:?}", early.defaults.unwrap().faults).contains("kill"));
         assert_eq!(early.not_covered.len(), 2);
 
         let opaque = system_with(&json!({ "Unidentified": ["commit"], "IsTraced": false }));

@@ -1,6 +1,6 @@
-// Command build links a solution to the adapter, and finds its layout. It only reads the solution.
+// Command builder links a solution to the adapter, and finds its layout. It only reads the solution.
 //
-//	build ADAPTER ROOT PACKAGE OUT WHITEWATER
+//	builder ADAPTER ROOT PACKAGE OUT WHITEWATER
 //
 // ROOT is the directory of the solution's go.mod, or else the parent of its Raft PACKAGE. The results
 // are OUT/node and OUT/layout.json.

@@ -142,7 +142,8 @@ func (c *copier) filesOf(directory string) (files []string) {
 // withNewImports returns a file's text, with the import paths of the copy.
 func (c *copier) withNewImports(file, packageName string) string {
 	source, positions := strings.TrimPrefix(string(must(os.ReadFile(file))), "\ufeff"), token.NewFileSet()
-	imports := must(parser.ParseFile(positions, file, source, parser.ImportsOnly)).Imports
+	parsed := must(parser.ParseFile(positions, file, source, parser.ImportsOnly))
+	imports := parsed.Imports
 
 	for i := len(imports) - 1; i >= 0; i-- {
 		old, literal := must(strconv.Unquote(imports[i].Path.Value)), imports[i].Path
@@ -160,7 +161,9 @@ func (c *copier) withNewImports(file, packageName string) string {
 		}
 		source = source[:positions.Position(literal.Pos()).Offset] + replacement + source[positions.Position(literal.End()).Offset:]
 	}
-	return source
+
+	clauseEnd := positions.Position(parsed.Name.End()).Offset
+	return source[:clauseEnd] + `; import _ "` + adapterName + `/hooks"` + source[clauseEnd:]
 }
 
 // resolve copies an imported package if it belongs to the solution, and returns the path to import instead.
