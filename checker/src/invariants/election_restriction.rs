@@ -53,6 +53,8 @@ struct Candidacy {
     advertised: Option<End>,
     /// The log end of each voter that reported (0, 0) for the candidate.
     blind: BTreeMap<NodeIndex, (End, Place)>,
+    /// With state lines: the node is still a candidate, and may ask again with a longer log.
+    is_open: bool,
 }
 
 #[derive(Debug, Default)]
@@ -162,7 +164,19 @@ impl ElectionRestriction {
     /// Records the end of a candidate's log, as the candidate or a voter reports it.
     fn note_end(&mut self, node: NodeIndex, event: &TraceEvent, cluster: &Cluster) {
         let (term, own_name) = (event.head.term, &event.head.node);
+        let own = self.candidacies.get_mut(&(term, node)).filter(|_| cluster.supply.from_states);
+        let is_open = own.as_ref().is_some_and(|it| it.is_open);
+        if let (TraceKind::Step(step), Some(own)) = (&event.kind, own) {
+            own.is_open = step.role == "candidate";
+        }
+
         let (candidate, end) = match &event.kind {
+            TraceKind::Synced(_) if is_open => {
+                let Some(end) = cluster.log(node).and_then(|log| log.end(&cluster.table)) else {
+                    return;
+                };
+                (node, end)
+            }
             // A refusal may answer a request of an earlier term.
             TraceKind::Vote(vote) if vote.granted && !vote.pre => {
                 let Some(candidate) = cluster.names.find(&vote.cand) else { return };

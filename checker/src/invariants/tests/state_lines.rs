@@ -92,6 +92,10 @@ fn lines_with_an_innocent_path_between_them_are_valid() {
             "2 2 2 candidate 1 1; 3 2 3 candidate 0 -; 3 2 - follower 0 -; 3 2 2 follower 0 -",
         ),
         (
+            "a candidate catches up with the winner, and asks again",
+            "3 2 3 candidate 0 -; 1 2 1 candidate 1 1; 3 2 3 candidate 0 1; 2 2 3 follower 1 1",
+        ),
+        (
             "a voter clears its vote, and crashes before its line",
             "3 1 1 follower 0 -; 2 1 - follower 1 1; 3 restarts; 3 1 - follower 0 -",
         ),
