@@ -307,6 +307,11 @@ impl FailureDetector {
         } else {
             node.refused.remove(request.kind);
         }
+
+        // A node that names the leader is a backup that answers.
+        if matches!(reply, AnyReply::Known(Reply::Error { leader: Some(_), .. })) {
+            self.turns = TURNS_MIN;
+        }
     }
 
     /// Counts a change of the node that answers clients.

@@ -13,7 +13,7 @@ use crate::coordinator::progress::failure_detector::{Disturbance, FailureDetecto
 const BEFORE: &str = "1r+ 2r+ 1w+ 2w+";
 
 /// Plays events two seconds apart. A request is its node, its kind, and `+` if it is served, `!` if
-/// it is refused, or `?` if it times out.
+/// it is refused, `>` if it is redirected, or `?` if it times out.
 fn play(events: &str) -> &'static str {
     let mut plan = plan(0, 1, None);
     plan.recovery.blocking = vec!["block".into()];
@@ -49,8 +49,9 @@ fn play(events: &str) -> &'static str {
                 }));
                 actions.push(Action::Attempt { client, node, msg_id, request });
 
+                let leader = word.ends_with('>').then(|| "n1".into());
                 let refused =
-                    AnyReply::Known(Reply::Error { code: 11, text: String::new(), leader: None });
+                    AnyReply::Known(Reply::Error { code: 11, text: String::new(), leader });
                 event = match &word[2..] {
                     "?" => Event::AttemptEnded { client, msg_id, sent: true, why: String::new() },
                     sign => Event::Answered {
@@ -100,4 +101,11 @@ fn only_timeouts_that_nothing_explains_count() {
 fn a_deposed_primary_may_ignore_clients_if_no_backup_ever_answers() {
     assert_eq!(play("2r+ 2w+ fault calm heal 2r? 1r+ wait 2w? wait repeat 2r?"), "fine");
     assert_eq!(play("2r+ 2w+ 2r? 2w?"), "suspect");
+}
+
+#[test]
+fn a_backup_that_has_named_the_leader_must_go_on_answering() {
+    let silence = "1r+ 1w+ heal 2r? 1r+ 2w? wait 2r? wait 2w? wait repeat 2r? 1r+ repeat 2w?";
+    assert_eq!(play(&format!("2r> {silence}")), "hung");
+    assert_eq!(play(&format!("2r! {silence}")), "fine");
 }
