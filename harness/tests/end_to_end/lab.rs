@@ -69,7 +69,7 @@ fn a_solution_is_only_read_and_each_edit_is_built() {
         raft.lines().position(|it| it.contains("rf.Log = append(rf.Log, Entry{")).unwrap() + 1;
     let place = format!("labs/src/raft1/raft.go:{line}");
     scene.file("labs/src/raft1/raft.go", raft_with(&[("Entry{rf.Term, command}", "missing")]));
-    let error = run().expect(USAGE).stderr;
+    let error = run().expect(USAGE).errors().concat();
     assert!(error.contains(&place) && error.contains("undefined: missing"), "{error}");
 
     // The experiment's commands are shorter than those of clients.
@@ -107,31 +107,26 @@ fn planted_mistakes_are_found_with_their_rule_and_harmless_ones_are_not() {
 
 #[test]
 #[ignore = "second tier"]
-fn a_solution_of_2018_may_extend_its_persister_and_use_its_tests() {
+fn a_solution_of_2018_may_extend_its_persister_use_its_tests_and_write_logs() {
     let raft = raft_with(&[
         ("\"fixture/", "\""),
         ("\ttester \"tester1\"\n", ""),
         ("*tester.Persister", "*Persister"),
         ("rf.persister.Save(", "rf.persister.saveTwice("),
         ("rand.Intn(400)", "rand.Intn(spread)"),
-        ("\t\"slices\"\n", ""),
-        ("slices.Clone(", "clone("),
-        ("slices.Sort(", "sort.Ints("),
-        ("\t\"sync\"\n", "\t\"sort\"\n\t\"sync\"\n"),
-        ("any", "interface{}"),
-        ("clone(rf.match)", "append([]int{}, rf.match...)"),
+        // Without a go.mod, all iterations of a loop share its variable.
+        ("for peer := range rf.peers {", "for peer := range rf.peers {\npeer := peer"),
     ]);
     let persister = source("tester1/persister.go").replace("package tester", "package raft")
         + "func (p *Persister) saveTwice(a, b []byte) { p.Save(a, b); p.Save(a, b) }\n";
-    let tests = "package raft\nimport \"testing\"\nconst spread = 400\nfunc TestNothing(*testing.T) {}\n\
-        func clone(all []Entry) []Entry { return append([]Entry{}, all...) }\n\
-        func min(a, b int) int { if a < b { return a }; return b }\n\
-        func max(a, b int) int { return a + b - min(a, b) }\n";
+    let tests = "package raft\nimport (\"os\"; \"testing\")\nconst spread = 400\nfunc TestNothing(*testing.T) {}\n\
+        func init() { if _, err := os.OpenFile(\"logs/a\", os.O_CREATE|os.O_EXCL, 0o600); err != nil { panic(err) } }\n";
 
     let Some(scene) = scene_with("") else { return };
     scene.file("old/src/raft/raft.go", raft.replace('\n', "\r\n"));
     scene.file("old/src/raft/persister.go", persister);
     scene.file("old/src/raft/test_test.go", tests);
+    scene.file("old/src/raft/logs/a", "");
     assert_all_checked(
         &whitewater(&scene, &format!("run --system old {SHORT}")).expect(VALID).json(),
     );

@@ -17,8 +17,8 @@ const (
 	moduleName  = "solution"
 	mainPackage = "whitewater_main"
 	adapterName = "whitewater.lab"
-	// The version of Go that the course had when it introduced go.mod.
-	defaultModule = "module " + moduleName + "\n\ngo 1.15\n"
+	// Without a go.mod, Go has the language of this version: the last whose loops share their variables.
+	defaultModule = "module " + moduleName + "\n\ngo 1.21\n"
 )
 
 var (

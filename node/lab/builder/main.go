@@ -14,6 +14,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -42,7 +43,8 @@ func main() {
 		module := filepath.Join(out, "source")
 		copySolution(adapter, root, raft, module, withTests)
 		// Without optimisation, gdb shows all of the solution's lines and variables.
-		build := exec.Command("go", "build", "-mod=mod", "-buildvcs=false", "-gcflags="+moduleName+"/...=-N -l", "-o", node, "./"+mainPackage)
+		build := exec.Command("go", "build", "-mod=mod", "-buildvcs=false", "-gcflags="+moduleName+"/...=-N -l",
+			"-ldflags=-X "+adapterName+"/hooks.directories="+subdirectories(raft), "-o", node, "./"+mainPackage)
 		build.Dir = module
 		output, err := build.CombinedOutput()
 		return absolutePaths(string(output), module), err
@@ -100,6 +102,17 @@ func experiment(words []string, scratch string) (found layout.Layout, exitCode i
 		}
 	}
 	return found, command.ProcessState.ExitCode()
+}
+
+// subdirectories lists the plain names of those of the package, in which its tests may write logs.
+func subdirectories(directory string) string {
+	var names []string
+	for _, entry := range must(os.ReadDir(directory)) {
+		if entry.IsDir() && regexp.MustCompile(`^[\w-]+$`).MatchString(entry.Name()) {
+			names = append(names, entry.Name())
+		}
+	}
+	return strings.Join(names, ",")
 }
 
 // absolutePaths undoes the go command's shortening of paths, which it makes relative to the copy.

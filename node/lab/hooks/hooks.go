@@ -4,6 +4,7 @@ package hooks
 import (
 	"os"
 	"strconv"
+	"strings"
 	"syscall"
 	"unsafe"
 )
@@ -27,6 +28,9 @@ var Stdout = func() *os.File {
 	return os.NewFile(uintptr(original), "stdout")
 }()
 
+// directories has the names of the package's subdirectories, with commas between them. The build sets it.
+var directories string
+
 // The course's tests restart a peer within one process, so a solution may expect to create its debug logs
 // only once. Each process therefore gets an empty working directory.
 func init() {
@@ -34,7 +38,10 @@ func init() {
 		name := "work." + strconv.Itoa(number)
 		if err := os.Mkdir(name, 0o755); !os.IsExist(err) {
 			_ = os.Chdir(name)
-			return
+			break
 		}
+	}
+	for _, name := range strings.Split(directories, ",") {
+		_ = os.Mkdir(name, 0o755)
 	}
 }

@@ -33,6 +33,7 @@ type cluster struct {
 	peers      [peers]*solution.Peer
 	persisters [peers]*solution.Persister
 	applied    [peers]int
+	snapshots  [peers]int
 	// isolated neither sends nor receives.
 	isolated     int
 	losesReplies bool
@@ -71,6 +72,8 @@ func (c *cluster) boot(me int, contents solution.Contents) {
 				}
 				if !delivery.IsSnapshot {
 					c.commands[delivery.Index] = Entry{c.terms[delivery.Command], delivery.Command}
+				} else if delivery.Index > c.snapshots[me] {
+					c.snapshots[me] = delivery.Index
 				}
 			})
 		}
@@ -177,6 +180,20 @@ func (c *cluster) snapshot(index int) {
 	for i, peer := range c.peers {
 		if i != c.isolated {
 			peer.Snapshot(index, state.Snapshot())
+			c.snapshotOf(i)
 		}
 	}
+}
+
+// snapshotOf returns the index of the last snapshot that a peer was seen to save or deliver. A later save
+// may have erased it, which is a bug for the runs to report.
+func (c *cluster) snapshotOf(me int) (index int) {
+	saved := solution.StateIn(c.persisters[me].ReadSnapshot()).Index
+	c.locked(func() {
+		if saved > c.snapshots[me] {
+			c.snapshots[me] = saved
+		}
+		index = c.snapshots[me]
+	})
+	return index
 }

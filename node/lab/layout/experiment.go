@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// Each term gets about this many entries, so that no index equals a term or the number of a peer.
+	// Each term gets this many entries, so that no index equals a term or the number of a peer.
 	entriesPerTerm = 17
 	// The number of election timeouts that are measured.
 	campaigns = 6
@@ -54,12 +54,12 @@ func Find(s solution.Solution, report func(Layout)) {
 
 	e.begin("three peers crash or make no progress after a change of leader")
 	now = e.replicate(e.depose(e.withhold(now)))
-	inSecondTerm := now.applied - 3
+	startOfTerm := now.applied - entriesPerTerm + 1
 	now = e.replicate(e.depose(now))
 
 	if e.result.Snapshots {
 		e.begin("three peers crash or make no progress after a snapshot")
-		now = e.compact(now, inSecondTerm)
+		now = e.compact(now, startOfTerm)
 	}
 
 	e.begin("a peer that is cut off, or restarts, crashes or hangs")
@@ -117,7 +117,7 @@ func (e *experiment) start() {
 
 // replicate commits more entries.
 func (e *experiment) replicate(now view) view {
-	now = e.settle(e.propose(now.leader, entriesPerTerm+now.term%5))
+	now = e.settle(e.propose(now.leader, entriesPerTerm))
 	e.testAll(settled)
 
 	for index, delivered := 1, e.delivered(); index < now.applied; index++ {
@@ -147,12 +147,13 @@ func (e *experiment) depose(now view) view {
 	return e.elect()
 }
 
-// compact takes a snapshot that ends in an earlier term, one that a peer that was cut off must install,
+// compact takes a snapshot that ends with the first command of an earlier term, one that a peer that was cut off must install,
 // and one of the whole log.
 func (e *experiment) compact(now view, index int) view {
+	leader, size := now.leader, e.persisters[now.leader].RaftStateSize()
 	e.snapshot(index)
 	now = e.elect()
-	if e.result.Snapshots = len(e.persisters[now.leader].ReadSnapshot()) > 0; !e.result.Snapshots {
+	if e.result.Snapshots = e.snapshotOf(leader) > 0 || e.persisters[leader].RaftStateSize() < size; !e.result.Snapshots {
 		return now
 	}
 	e.testAll(settled)
@@ -190,7 +191,7 @@ func (e *experiment) restart(me int, now view) (isReadable bool) {
 	term, _ := e.peers[me].GetState()
 	e.boot(me, e.persisters[me].Contents())
 	known := fact{raft: e.peers[me].Struct, moment: restarted, term: term, vote: None, commands: e.delivered()}
-	if known.snapshot = solution.StateIn(e.persisters[me].ReadSnapshot()).Index; term > now.term {
+	if known.snapshot = e.snapshotOf(me); term > now.term {
 		known.vote = me
 	}
 
@@ -223,7 +224,7 @@ func (e *experiment) delivered() map[int]Entry {
 
 func (e *experiment) fact(me int, moment moment) fact {
 	f := fact{raft: e.peers[me].Struct, moment: moment, commands: e.delivered()}
-	f.snapshot = solution.StateIn(e.persisters[me].ReadSnapshot()).Index
+	f.snapshot = e.snapshotOf(me)
 	f.term, f.isLeader = e.peers[me].GetState()
 	return f
 }

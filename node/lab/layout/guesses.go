@@ -19,6 +19,7 @@ const (
 	tagMatch         = "match"
 	tagEntryTerm     = "entry-term"
 	tagFirstIndex    = "first-index"
+	tagLastIndex     = "last-index"
 	tagSnapshotIndex = "snapshot-index"
 	tagSnapshotTerm  = "snapshot-term"
 )
@@ -73,8 +74,10 @@ type guess struct {
 	score int
 	// isNamed says that the field has the tag.
 	isNamed bool
-	holds   func(fact) bool
-	apply   func(*Layout)
+	// needsTrimming says that any constant would pass, as long as the log keeps its first element.
+	needsTrimming bool
+	holds         func(fact) bool
+	apply         func(*Layout)
 }
 
 // candidate is a slice that may be the log, with the remaining guesses about all other state.
@@ -85,6 +88,7 @@ type candidate struct {
 	// hides entries of its own. first is that of element 0 until the first snapshot.
 	indexes     map[string]int
 	first, last int
+	isTrimmed   bool
 }
 
 // field is a field that is no struct.
@@ -149,7 +153,7 @@ func candidatesOf(raft reflect.Type) (candidates []*candidate) {
 }
 
 func (c *candidate) add(f field, tag string, score int, holds func(fact) bool, apply func(*Layout)) {
-	c.guesses = append(c.guesses, guess{tag, score, f.tag == tag, holds, apply})
+	c.guesses = append(c.guesses, guess{tag: tag, score: score, isNamed: f.tag == tag, holds: holds, apply: apply})
 }
 
 // likeness scores a name. Earlier words count more.
@@ -210,6 +214,7 @@ func (c *candidate) guessFields(fields []field) {
 		c.guessRole(f)
 		if f.isInteger() || f.Type.Kind() == reflect.Interface {
 			c.guessNumber(f)
+			c.guessEnd(f)
 			c.guessIndexes(f, Number{Source: Field, Path: f.Path})
 		}
 		// The name counts, because nextIndex behaves alike in a log that counts from 0.
@@ -238,7 +243,33 @@ func (c *candidate) guessNumber(f field) {
 		index := Number{Source: Field, Path: f.Path, Plus: plus}
 		c.add(f, tagCommit, likeness(f.Name, "commit", "index"), func(known fact) bool {
 			return !known.at(settled, unacknowledged) || c.log.Read(known.raft, index) == known.last
-		}, func(l *Layout) { l.Commit = index })
+		}, func(l *Layout) {
+			l.Commit, l.CommitMayLag = index, f.tag != tagCommit && !solution.Mentions(f.Name, "commit")
+		})
+	}
+}
+
+// guessEnd guesses that a field marks the end of the log. Some solutions truncate by lowering it, and leave
+// the elements in the slice.
+func (c *candidate) guessEnd(f field) {
+	isPlausible := solution.Mentions(f.Name, "last", "len", "size", "tail") && !solution.Mentions(f.Name, "new", "appl", "commit", "sent", "match")
+	if !isPlausible && f.tag != tagLastIndex {
+		return
+	}
+
+	for _, next := range []End{{IsLength: true}, {}, {Number: Number{Plus: -1}}} {
+		end := next
+		end.Source, end.Path = Field, f.Path
+		c.add(f, tagLastIndex, 0, func(known fact) bool {
+			value := c.log.Read(known.raft, end.Number)
+			switch {
+			case end.IsLength:
+				return value == c.log.Length(known.raft)
+			case known.at(unacknowledged) && known.isLeader:
+				return value > known.last
+			}
+			return !known.at(settled, restarted) || value == known.last
+		}, func(l *Layout) { l.End = end })
 	}
 }
 
@@ -250,7 +281,12 @@ func (c *candidate) guessIndexes(f field, base Number) {
 
 	if base.Source != LastEntry {
 		c.add(f, tagSnapshotTerm, trust+likeness(f.Name, "includ", "last", "snap", "term"), func(known fact) bool {
-			return !hasLog(known) || known.snapshot == 0 || c.log.Read(known.raft, base) == known.commands[known.snapshot].Term
+			if !hasLog(known) || known.snapshot == 0 {
+				return true
+			}
+			// The first element may be an entry before or after the snapshot's last, and have its term by chance.
+			isPlaceholder := c.log.Length(known.raft) == known.last-known.snapshot+1
+			return c.log.Read(known.raft, base) == known.commands[known.snapshot].Term && (base.Source != FirstEntry || isPlaceholder)
 		}, func(l *Layout) { l.SnapshotTerm = base })
 	}
 
@@ -266,6 +302,7 @@ func (c *candidate) guessIndexes(f field, base Number) {
 			isPlaced := func(position, index int, _ Entry) bool { return first+position == index }
 			return c.eachCommand(known, c.log, isPlaced) && first+length-1 == known.last
 		}, func(l *Layout) { l.First = number })
+		c.guesses[len(c.guesses)-1].needsTrimming = base.Source != LastEntry
 
 		c.add(f, tagSnapshotIndex, score, func(known fact) bool {
 			index := c.log.Read(known.raft, number)
@@ -328,7 +365,7 @@ func (c *candidate) inLogIndexes(f fact) fact {
 		}
 	}
 	if f.at(settled) && isPlaced && len(entries) > 0 {
-		c.last = first + len(entries) - 1
+		c.last, c.isTrimmed = first+len(entries)-1, c.isTrimmed || first > c.first
 		for position, entry := range entries {
 			if entry.Command != "" {
 				c.indexes[entry.Command] = first + position
@@ -359,7 +396,8 @@ func (c *candidate) contradicted(f fact) map[int]bool {
 	return wrong
 }
 
-// drop removes the wrong guesses. It keeps those that are excused, if no other for their tag remains.
+// drop removes the wrong guesses. It keeps those that are excused, if no other for their tag remains,
+// except for the end of the log, which is better unknown than wrong.
 func (c *candidate) drop(wrong, excused map[int]bool) {
 	// A field that the user has named remains, with the offset that the facts have agreed with longest.
 	hasRight, hasNamed := map[string]bool{}, map[string]bool{}
@@ -370,7 +408,7 @@ func (c *candidate) drop(wrong, excused map[int]bool) {
 
 	var kept []guess
 	for i, guess := range c.guesses {
-		if !wrong[i] || guess.isNamed && !hasNamed[guess.tag] || !hasRight[guess.tag] && excused[i] {
+		if !wrong[i] || guess.isNamed && !hasNamed[guess.tag] || !hasRight[guess.tag] && excused[i] && guess.tag != tagLastIndex {
 			kept = append(kept, guess)
 		}
 	}
@@ -388,7 +426,8 @@ func (c *candidate) complete(l Layout) Layout {
 
 	found := map[string]bool{}
 	for _, guess := range ranked {
-		if !found[guess.tag] {
+		isUntested := guess.needsTrimming && l.Snapshots && !c.isTrimmed && !guess.isNamed
+		if !found[guess.tag] && !isUntested {
 			found[guess.tag] = true
 			guess.apply(&l)
 		}

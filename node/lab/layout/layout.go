@@ -42,6 +42,16 @@ type Layout struct {
 	Leader, Follower string
 	// First is the index of the log's element 0.
 	Term, Vote, Commit, First, SnapshotIndex, SnapshotTerm Number
+	// CommitMayLag says that Commit may be the applied index.
+	CommitMayLag bool
+	// End is optional.
+	End End
+}
+
+// End is the last index of the log, or the number of elements of the slice that are in use.
+type End struct {
+	Number
+	IsLength bool
 }
 
 // Unknown is the layout of a solution that has not passed the first step.
@@ -118,6 +128,17 @@ func (l *Layout) Read(raft reflect.Value, n Number) int {
 		return number
 	}
 	return 1
+}
+
+// LastIndex returns the last index according to the field End, if there is one.
+func (l *Layout) LastIndex(raft reflect.Value) (index int, isKnown bool) {
+	if l.End.Source == "" {
+		return 0, false
+	}
+	if index = l.Read(raft, l.End.Number); l.End.IsLength {
+		index += l.Read(raft, l.First) - 1
+	}
+	return index, true
 }
 
 // Length is the number of elements of the log, including a placeholder.

@@ -104,8 +104,8 @@ func (n *node) receive(line []byte) {
 			fatal(2, "invalid launch")
 		}
 		n.launch, n.nodes, n.ready = *body.Launch, body.Nodes, make(chan struct{})
-		n.write(message.Src, fields{"type": "init_ok", "in_reply_to": body.MsgID})
-		go n.boot()
+		body.Client = message.Src
+		go n.boot(body.request)
 	case n.number(message.Src) < 0:
 		body.Client = message.Src
 		go n.serve(body.request, err == nil)
@@ -126,7 +126,7 @@ func (n *node) number(id string) int {
 	return -1
 }
 
-func (n *node) boot() {
+func (n *node) boot(init request) {
 	seed := int64(hash(fmt.Sprint(n.Seed, n.ID, n.Incarnation)))
 	rand.Seed(seed)
 	n.delays = newDelays(seed, n.Seed, time.Duration(n.Options.GoroutineDelayMs)*time.Millisecond)
@@ -155,6 +155,7 @@ func (n *node) boot() {
 
 	n.peer = n.Start(n.number(n.ID), len(n.nodes), persister, n.call)
 	n.observer.begin(n.peer)
+	n.reply(init, fields{"type": "init_ok"})
 	close(n.ready)
 	n.applyAll()
 }
@@ -162,10 +163,6 @@ func (n *node) boot() {
 // send prints the state that a message may depend on, and then the message.
 func (n *node) send(to string, body fields) {
 	n.observer.publish()
-	n.write(to, body)
-}
-
-func (n *node) write(to string, body fields) {
 	check(json.NewEncoder(hooks.Stdout).Encode(struct {
 		Src  string `json:"src"`
 		Dest string `json:"dest"`

@@ -30,9 +30,11 @@ type observer struct {
 	// hasLock says that the Raft struct has a lock. Without one, match indexes change unseen.
 	hasLock bool
 
-	durable  durable
-	volatile volatile
-	counted  vote
+	durable durable
+	// unchecked is a later save, whose log may end before its slice does.
+	unchecked *durable
+	volatile  volatile
+	counted   vote
 	// confirmed is the last term that GetState was asked about, and led the last that it reported as led.
 	confirmed, led int
 
@@ -167,13 +169,30 @@ func (o *observer) readDurable() {
 	} else if l.Length(o.raft()) > 0 {
 		return
 	}
-	o.durable, o.isLogChanged = d, true
+
+	// The field for the log's end may be set only after the save, so it is read when the lock is free.
+	o.unchecked = &d
+	if last, isKnown := l.LastIndex(o.raft()); !isKnown || last >= d.last() {
+		o.adoptSave()
+	}
+}
+
+// adoptSave makes the last save the durable state, without the elements after the end of the log.
+func (o *observer) adoptSave() {
+	d := *o.unchecked
+	if last, isKnown := o.layout.LastIndex(o.raft()); isKnown && last >= d.snapshotIndex && last < d.last() {
+		d.entries = d.entries[:last-d.snapshotIndex]
+	}
+	o.durable, o.unchecked, o.isLogChanged = d, nil, true
 }
 
 func (o *observer) readVolatile() {
 	l, v, d := o.layout, &o.volatile, &o.durable
 	if !l.Persists {
 		o.readDurable()
+	}
+	if o.unchecked != nil {
+		o.adoptSave()
 	}
 	wasLeading := v.role == "leader" && v.term == o.read(l.Term)
 	v.term, v.role, v.match = o.read(l.Term), l.RoleOf(o.raft()), nil
@@ -186,21 +205,34 @@ func (o *observer) readVolatile() {
 		}
 	}
 
-	// The commit index counts only for entries that are durable too. It never falls.
-	if v.commit < d.snapshotIndex {
-		v.commit = d.snapshotIndex
-	}
-	if commit, position := o.read(l.Commit), v.commit+1-o.read(l.First); commit > v.commit && position >= 0 {
-		for _, entry := range l.Entries(o.raft(), position) {
-			if v.commit == commit || v.commit >= d.last() || entry != d.at(v.commit+1) {
-				break
-			}
-			v.commit++
-		}
-	}
+	o.advanceCommit()
 
 	if v.role == "leader" && o.hasLock {
 		v.match = l.MatchIndexes(o.raft())
+	}
+}
+
+// advanceCommit follows the commit index over the entries that are durable too. It never falls.
+func (o *observer) advanceCommit() {
+	l, v, d := o.layout, &o.volatile, &o.durable
+	if v.commit < d.snapshotIndex {
+		v.commit = d.snapshotIndex
+	}
+	commit, position, reached := o.read(l.Commit), v.commit+1-o.read(l.First), v.commit
+	if commit <= reached || position < 0 {
+		return
+	}
+	for _, entry := range l.Entries(o.raft(), position) {
+		if reached == commit || reached >= d.last() || entry != d.at(reached+1) {
+			break
+		}
+		reached++
+	}
+
+	// A leader that seemed to stop at an entry of an earlier term would be accused of Figure 8's mistake.
+	isExact := reached == commit && !l.CommitMayLag
+	if isExact || v.role != "leader" || d.at(reached).Term == v.term {
+		v.commit = reached
 	}
 }
 
@@ -223,7 +255,8 @@ func (o *observer) isConfirmed(term int) bool {
 
 // update prints a line if anything has changed.
 func (o *observer) update() {
-	if o.peer == nil {
+	// The first line must show all that the peer has recovered.
+	if o.peer == nil || o.seq == 0 && o.unchecked != nil && len(o.held) > 0 {
 		return
 	}
 	if len(o.held) == 0 {

@@ -37,6 +37,8 @@ type Peer struct {
 	Struct         reflect.Value
 	start, applyCh reflect.Value
 	isConditional  bool
+	// lastIndex is that of the last delivery, or of the snapshot that it started from.
+	lastIndex int
 }
 
 // Transport is ClientEnd.Call, with the number of the peer that is called.
@@ -57,9 +59,10 @@ func (s Solution) Start(me, count int, persister *Persister, transport Transport
 
 	// The course's channel is unbuffered too.
 	applyCh := reflect.MakeChan(reflect.ChanOf(reflect.BothDir, channelType.Elem()), 0)
+	restored := StateIn(persister.ReadSnapshot()).Index
 	made := function.Call([]reflect.Value{ends, reflect.ValueOf(me), persister.pointer, applyCh})[0].Interface()
 	pointer := reflect.ValueOf(made)
-	return &Peer{made.(raft), pointer.Elem(), pointer.MethodByName("Start"), applyCh, s.IsConditional}
+	return &Peer{made.(raft), pointer.Elem(), pointer.MethodByName("Start"), applyCh, s.IsConditional, restored}
 }
 
 // Propose calls Start, whose parameter may have a type of the solution's own.
@@ -89,6 +92,7 @@ type Delivery struct {
 
 // Receive waits for the next message that the course's services would act on.
 func (p *Peer) Receive() (delivery Delivery, isOpen bool) {
+	defer func() { p.lastIndex = delivery.Index }()
 	for {
 		message, isOpen := p.applyCh.Recv()
 		if !isOpen {
@@ -108,6 +112,8 @@ func (p *Peer) Receive() (delivery Delivery, isOpen bool) {
 			return Delivery{Index: Integer(field("CommandIndex")), Command: Command(field("Command"))}, true
 		case !field("CommandValid").IsValid(): // Before 2018.
 			return Delivery{Index: Integer(field("Index")), Command: Command(field("Command"))}, true
+		case !isSet("SnapshotValid") && Integer(field("CommandIndex")) == p.lastIndex+1: // An entry of its own.
+			return Delivery{Index: p.lastIndex + 1}, true
 		}
 	}
 }

@@ -202,7 +202,7 @@ fn mistakes<'a>(all: &'a [Logged<'a>]) -> Vec<(&'a Logged<'a>, Mistake)> {
         let mistake = Mistake {
             anomaly: "different-commands",
             event: format!("{nodes} sent different commands on applyCh, at or before index {index}."),
-            rule: "That breaks State Machine Safety (Figure 3 of the Raft paper). An entry was applied before it was committed, or a committed one was lost.".to_owned(),
+            rule: "That breaks State Machine Safety (Figure 3 of the Raft paper). An entry was applied before it was committed, or a committed one was lost or left out.".to_owned(),
         };
         (logged, mistake)
     });

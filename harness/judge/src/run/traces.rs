@@ -69,7 +69,10 @@ pub fn check(
     let judged = trace_file::assess(run, manifest, &watch()).and_then(|assessed| {
         measured = assessed.timing.map_or(Json::Null, |timing| timing_stats(&timing, manifest));
 
-        not_covered = assessed.not_covered;
+        // The lab has no fsync and no membership, and `apply-order` covers what its nodes apply.
+        if !manifest.internal.has_apply_lines {
+            not_covered = assessed.not_covered;
+        }
         not_covered.extend(activity.untraced_writes(&assessed.last_events));
         of_groups(run, manifest, &assessed.findings, assessed.others, &watch())
     });
