@@ -20,12 +20,12 @@ var (
 
 // Stdout is the original standard output, which carries the protocol. What a solution prints goes to
 // the node's log instead. All its packages import this one, so the exchange precedes their initializers.
-var Stdout = func() *os.File {
+var Stdout = func() uintptr {
 	original, err := syscall.Dup(1)
 	if err != nil || syscall.Dup3(2, 1, 0) != nil {
 		panic("cannot redirect standard output")
 	}
-	return os.NewFile(uintptr(original), "stdout")
+	return uintptr(original)
 }()
 
 // directories has the names of the package's subdirectories, with commas between them. The build sets it.

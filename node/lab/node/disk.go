@@ -74,8 +74,7 @@ func (d *disk) saveGranted(granted vote) {
 
 func (d *disk) write() {
 	d.saved.Number++
-	_, err := d.files[d.saved.Number%2].WriteAt(d.saved.encode(), 0)
-	check(err)
+	rawWrite(d.files[d.saved.Number%2].Fd(), d.saved.encode(), 0)
 }
 
 // header precedes the contents, each of which has its length before it. A checksum follows them.

@@ -3,8 +3,8 @@ package node
 import (
 	"bytes"
 	"fmt"
-	"os"
 	"sync"
+	"syscall"
 )
 
 // log is our part of the node's log. Syscalls are most of a run's cost, so routine lines wait for one
@@ -25,6 +25,6 @@ func (l *bufferedLog) add(format string, args ...any) {
 func (l *bufferedLog) flush() {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	_, err := l.buffer.WriteTo(os.Stderr)
-	check(err)
+	rawWrite(uintptr(syscall.Stderr), l.buffer.Bytes(), -1)
+	l.buffer.Reset()
 }

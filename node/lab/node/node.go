@@ -9,6 +9,7 @@ import (
 	"math/rand"
 	"os"
 	"os/signal"
+	"sync"
 	"syscall"
 	"time"
 	"unsafe"
@@ -58,6 +59,7 @@ type node struct {
 	ready chan struct{}
 	peer  *solution.Peer
 
+	sending  sync.Mutex
 	disk     *disk
 	observer *observer
 	delays   *delays
@@ -75,7 +77,8 @@ func Main(s solution.Solution) {
 	}
 	if os.Args[1] == "experiment" {
 		hooks.Outside = newDelays(0, 0, 0).outside
-		layout.Find(s, func(found layout.Layout) { check(json.NewEncoder(hooks.Stdout).Encode(found)) })
+		out := json.NewEncoder(os.NewFile(hooks.Stdout, "stdout"))
+		layout.Find(s, func(found layout.Layout) { check(out.Encode(found)) })
 		return
 	}
 
@@ -88,7 +91,7 @@ func Main(s solution.Solution) {
 	signal.Notify(terminated, syscall.SIGTERM)
 	go func() { <-terminated; log.flush(); os.Exit(0) }()
 
-	lines := bufio.NewScanner(os.Stdin)
+	lines := bufio.NewScanner(rawStdin())
 	for lines.Buffer(nil, lineMax); lines.Scan(); {
 		n.receive(lines.Bytes())
 	}
@@ -163,11 +166,16 @@ func (n *node) boot(init request) {
 // send prints the state that a message may depend on, and then the message.
 func (n *node) send(to string, body fields) {
 	n.observer.publish()
-	check(json.NewEncoder(hooks.Stdout).Encode(struct {
+	line, err := json.Marshal(struct {
 		Src  string `json:"src"`
 		Dest string `json:"dest"`
 		Body fields `json:"body"`
-	}{n.ID, to, body}))
+	}{n.ID, to, body})
+	check(err)
+
+	n.sending.Lock()
+	defer n.sending.Unlock()
+	rawWrite(hooks.Stdout, append(line, '\n'), -1)
 }
 
 func hash(text string) uint64 {
