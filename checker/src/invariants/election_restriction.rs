@@ -53,14 +53,14 @@ struct Candidacy {
     advertised: Option<End>,
     /// The log end of each voter that reported (0, 0) for the candidate.
     blind: BTreeMap<NodeIndex, (End, Place)>,
-    /// With state lines: the node is still a candidate, and may ask again with a longer log.
-    is_open: bool,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct ElectionRestriction {
     /// By term and candidate.
     candidacies: BTreeMap<(u64, NodeIndex), Candidacy>,
+    /// With state lines, the term in which each node is still a candidate. It may ask again with a longer log.
+    campaigns: BTreeMap<NodeIndex, Option<u64>>,
     winners: Winners,
     violations: Violations,
     /// By voter, the violations in which the candidate's log end was reported as (0, 0). They count
@@ -164,11 +164,11 @@ impl ElectionRestriction {
     /// Records the end of a candidate's log, as the candidate or a voter reports it.
     fn note_end(&mut self, node: NodeIndex, event: &TraceEvent, cluster: &Cluster) {
         let (term, own_name) = (event.head.term, &event.head.node);
-        let own = self.candidacies.get_mut(&(term, node)).filter(|_| cluster.supply.from_states);
-        let is_open = own.as_ref().is_some_and(|it| it.is_open);
-        if let (TraceKind::Step(step), Some(own)) = (&event.kind, own) {
-            own.is_open = step.role == "candidate";
+        if let TraceKind::Step(step) = &event.kind {
+            let is_candidate = cluster.supply.from_states && step.role == "candidate";
+            self.campaigns.insert(node, is_candidate.then_some(term));
         }
+        let is_open = self.campaigns.get(&node) == Some(&Some(term));
 
         let (candidate, end) = match &event.kind {
             TraceKind::Synced(_) if is_open => {

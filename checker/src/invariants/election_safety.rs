@@ -74,6 +74,9 @@ impl Rule for ElectionSafety {
         if is_about_role && cluster.supply.from_states && cluster.supply.has("vote") {
             self.check_own_vote(traced);
         }
+        if cluster.supply.from_states {
+            self.note_defeat(traced);
+        }
 
         match &event.kind {
             TraceKind::Leader(leader) => {

@@ -23,12 +23,25 @@ use crate::invariants::violation::{Violation, Violations};
 pub(super) struct OwnVotes {
     /// The term and event of each node's latest candidacy since its start.
     candidacies: BTreeMap<NodeIndex, (u64, Place)>,
-    /// By term and node, where a candidate became a follower within that term.
+    /// By term and node, where a candidate gave up.
     defeats: BTreeMap<(u64, NodeIndex), Place>,
     pub violations: Violations,
 }
 
 impl ElectionSafety {
+    /// Notes where a candidate gives up: it becomes a follower of its term, or clears its vote.
+    pub(super) fn note_defeat(&mut self, Traced { node, event, .. }: Traced<'_>) {
+        let gives_up = match &event.kind {
+            TraceKind::Step(step) => step.role == "follower",
+            TraceKind::HardState(hard) => hard.vote.is_none(),
+            _ => false,
+        };
+        let key = (event.head.term, node);
+        if gives_up && self.votes.get(&key).is_some_and(|it| it.contains_key(&event.head.node)) {
+            self.own_votes.defeats.entry(key).or_insert(Place::new(node, &event.head));
+        }
+    }
+
     /// Discards the own vote of each candidate that gave up before it voted again, and never led the term.
     pub(super) fn remove_unused_own_votes(&mut self, cluster: &Cluster) {
         for (&(term, node), defeat) in &self.own_votes.defeats {
@@ -52,13 +65,6 @@ impl ElectionSafety {
         let (anomaly, why, events) = match &event.kind {
             TraceKind::Step(step) if step.role == "candidate" => {
                 self.own_votes.candidacies.insert(node, (term, place));
-                return;
-            }
-
-            TraceKind::Step(step) if step.role == "follower" => {
-                if self.votes.get(&(term, node)).is_some_and(|it| it.contains_key(name)) {
-                    self.own_votes.defeats.entry((term, node)).or_insert(place);
-                }
                 return;
             }
 

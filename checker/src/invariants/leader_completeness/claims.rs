@@ -21,6 +21,10 @@ impl Claims {
         let commit = cluster.nodes[place.node()].commit;
         let log = cluster.log(place.node()).filter(|log| commit <= log.last());
         let Some(entry) = log.and_then(|log| log.at(commit.min(log.durable_to()))) else { return };
+        // A node that holds an entry of a later term has not stored that term, so its own is no bound.
+        if cluster.table.get(entry).is_some_and(|it| it.term > term) {
+            return;
+        }
 
         let highest = self.0.entry(term).or_insert((entry, place));
         if (entry.idx, highest.1) > (highest.0.idx, place) {

@@ -96,6 +96,15 @@ fn lines_with_an_innocent_path_between_them_are_valid() {
             "3 2 3 candidate 0 -; 1 2 1 candidate 1 1; 3 2 3 candidate 0 1; 2 2 3 follower 1 1",
         ),
         (
+            "a candidate that a majority has refused clears its vote, and votes for a rival",
+            "2 2 2 candidate 1 1; 3 2 3 candidate 0 -; 3 2 - candidate 0 -; 3 2 2 candidate 0 -",
+        ),
+        (
+            "a follower installs a snapshot before it stores the sender's term",
+            "2 2 2 candidate 1 1; 1 2 2 follower 1 1; 2 2 2 leader 1 1; 2 2 2 leader 1 12; 1 2 2 follower 1 12; \
+             2 2 2 leader 2 12; 3 1 - follower 2 .. 'snapshot_term':2",
+        ),
+        (
             "a voter clears its vote, and crashes before its line",
             "3 1 1 follower 0 -; 2 1 - follower 1 1; 3 restarts; 3 1 - follower 0 -",
         ),
