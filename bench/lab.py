@@ -1,13 +1,14 @@
 #!/usr/bin/env python3
 """Soaks solutions of MIT's Raft lab, and prints how many build, get all invariants and show a bug.
 
-Each solution gets one soak on one core, with the defaults and without shrinking. The cost of a finding is
+Each solution gets one soak on one core, with the defaults and without shrinking, up to its first failure. The cost of a finding is
 the CPU time of all runs up to the first that fails, including the nodes and excluding the build. Results
 stay in OUT, and a second call resumes. It fetches nothing: SOLUTION is a directory of yours.
 """
 
 import argparse
 import json
+import signal
 import statistics
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -19,13 +20,25 @@ from measure import cached
 INVARIANTS = {"election-safety", "leader-append-only", "log-matching", "leader-completeness", "state-machine-safety"}
 
 
+def wait(process: subprocess.Popen[str], runs: Path) -> str:
+    """Interrupts a soak at its first failure, and returns its standard error."""
+    while True:
+        try:
+            return process.communicate(timeout=0.5)[1]
+        except subprocess.TimeoutExpired:
+            if runs.exists() and '"verdict":"violation"' in runs.read_text():
+                process.send_signal(signal.SIGINT)
+                return process.communicate()[1]
+
+
 def soak(arguments: argparse.Namespace, solution: str, out: Path) -> dict[str, Any]:
     command = [arguments.whitewater, "soak", "--system", solution, "--for", arguments.length, "--seed", str(arguments.seed),
                "--jobs", "1", "--shrink", "0s", "--out", str(out)]
-    result = subprocess.run(command, capture_output=True, text=True, check=False)
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True) as process:
+        errors = wait(process, out / "latest" / "runs.jsonl")
     summary = out / "latest" / "summary.json"
-    if not summary.exists():
-        return {"error": " ".join(result.stderr.partition("error:")[2].split())[:120]}
+    if not (out / "latest" / "runs.jsonl").exists():
+        return {"error": " ".join(errors.partition("error:")[2].split())[:120]}
 
     lines = [json.loads(line) for line in (out / "latest" / "runs.jsonl").read_text().splitlines()]
     checks = {name for line in lines if line["about"] == "checks" for name in line["checks"]}

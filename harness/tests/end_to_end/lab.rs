@@ -75,8 +75,8 @@ fn a_solution_is_only_read_and_each_edit_is_built() {
     // The experiment's commands are shorter than those of clients.
     let panics = "Entry{rf.Term, []any{command}[len(command.(string))/20]}";
     scene.file("labs/src/raft1/raft.go", raft_with(&[("Entry{rf.Term, command}", panics)]));
-    let verdict = run().expect(VIOLATION).json();
-    assert!(check(&verdict, "unexpected-exit").to_string().contains(&place), "{verdict}");
+    let error = run().expect(USAGE).stderr;
+    assert!(error.contains("index out of range") && error.contains(&place), "{error}");
 }
 
 #[test]
@@ -158,4 +158,44 @@ fn the_verdict_names_missing_parts_and_fields_until_a_tag_names_them() {
     let verdict = run();
     assert_all_checked(&verdict);
     assert!(!not_covered(&verdict).contains("`role`"), "{verdict}");
+}
+
+/// The fixture, but it keeps this many entries behind its snapshot.
+fn keeping(entries: u32) -> String {
+    let trims = format!(
+        "rf.Index, rf.IndexTerm = index, rf.termAt(index)\nbase := max(rf.Base, index-{entries})\n\
+         rf.Log, rf.Base, rf.snapshot = slices.Clone(rf.Log[base-rf.Base:]), base, snapshot"
+    );
+    raft_with(&[
+        ("Term, Vote, Base int", "Term, Vote, Base, Index, IndexTerm int"),
+        ("rf.Base, rf.Base\n", "rf.Index, rf.Index\n"),
+        ("if index > rf.Base {", "if index > rf.Index {"),
+        (
+            "rf.Log, rf.Base, rf.snapshot = slices.Clone(rf.Log[index-rf.Base:]), index, snapshot",
+            &trims,
+        ),
+        (
+            "args.Snapshot, args.Index\n",
+            "args.Snapshot, args.Index\nrf.Index, rf.IndexTerm = args.Index, args.IndexTerm\n",
+        ),
+        (
+            "\"InstallSnapshot\", rf.snapshot\n",
+            "\"InstallSnapshot\", rf.snapshot\nargs.Index, args.IndexTerm = rf.Index, rf.IndexTerm\n",
+        ),
+        ("rf.Base, SnapshotTerm: rf.Log[0].Term", "rf.Index, SnapshotTerm: rf.IndexTerm"),
+        ("rf.applied >= rf.Base", "rf.applied >= rf.Index"),
+        ("max(rf.Base, rf.applied+1)", "max(rf.Index, rf.applied+1)"),
+    ])
+}
+
+#[test]
+#[ignore = "second tier"]
+fn entries_behind_the_snapshot_are_read_or_else_not_guessed_at() {
+    let Some(scene) = scene_with(&keeping(5)) else { return };
+    let run = || whitewater(&scene, "run --system labs --format json").expect(VALID).json();
+    assert_all_checked(&run());
+
+    // The experiment never sees this log trimmed.
+    scene.file("labs/src/raft1/raft.go", keeping(128));
+    assert!(not_covered(&run()).contains("`first-index`"));
 }

@@ -98,6 +98,7 @@ func (n *node) propose(r request) {
 	n.waiting[command] = r
 	n.serviceMutex.Unlock()
 
+	term, wasLeader := n.peer.GetState()
 	index, isLeader := n.peer.Propose(command)
 
 	n.serviceMutex.Lock()
@@ -108,6 +109,12 @@ func (n *node) propose(r request) {
 	}
 	n.serviceMutex.Unlock()
 	if isLeader {
+		return
+	}
+
+	// Some solutions wait in Start, and return false if they are deposed after they have appended the command.
+	if later, _ := n.peer.GetState(); wasLeader || later != term {
+		n.reply(r, failure(crashed, "the leader has changed"))
 		return
 	}
 

@@ -97,8 +97,10 @@ impl Issue {
         let context = damage::context(check, &headline);
         let title = format!("{}: {headline}{context}{after}", setup::product(run, &manifest));
 
-        let mut head =
-            format!("# {}\n\n{INTRODUCTION} The steps below do not need it.\n", escaped(&title));
+        // A solution of the lab is no server without whitewater's adapter.
+        let is_standalone = !manifest.internal.has_apply_lines;
+        let claim = if is_standalone { " The steps below do not need it." } else { "" };
+        let mut head = format!("# {}\n\n{INTRODUCTION}{claim}\n", escaped(&title));
         if check.outside_model {
             head += "\nThe steps include faults that the system does not claim to tolerate.\n";
         }
@@ -109,7 +111,9 @@ impl Issue {
         if !diagram.is_empty() {
             let _ = write!(text, "\n{}", block("mermaid", &diagram));
         }
-        text += &setup::section(run, &manifest);
+        if is_standalone {
+            text += &setup::section(run, &manifest);
+        }
 
         // If only traces or logs show the violation, the steps go on to what clients saw of it.
         let mut seen = causes(verdict)

@@ -8,6 +8,8 @@ use results::shown;
 
 /// The Raft package is at most this far below the given directory, as in `labs/2020/src/raft`.
 const DEPTH_MAX: usize = 4;
+/// The depth of `src/raft`.
+const USUAL_DEPTH: usize = 2;
 /// A search ends after this many directories. A repository of the course has about 40.
 const DIRECTORIES_MAX: usize = 5_000;
 /// Directories that have no sources of a solution, and may be large.
@@ -22,7 +24,7 @@ pub struct Solution {
 }
 
 impl Solution {
-    /// Finds the Raft package that is nearest to the directory.
+    /// Finds the Raft package in or below a directory.
     pub fn find(given: &Path) -> Result<Solution, String> {
         let directory = given.canonicalize().map_err(|it| format!("{}: {it}", shown(given)))?;
         let is_candidate = |it: &&PathBuf| {
@@ -32,9 +34,12 @@ impl Solution {
         let all = directories(&directory, DEPTH_MAX);
         let mut packages =
             Vec::from_iter(all.iter().filter(is_candidate).filter(|it| has_make(it)));
-        let depth = |path: &PathBuf| path.components().count();
-        let nearest = packages.first().map(|it| depth(it));
-        packages.retain(|it| Some(depth(it)) == nearest);
+        // Beside a package in the usual place, deeper ones are old copies. Otherwise any may be meant.
+        let depth = |path: &Path| path.components().count() - directory.components().count();
+        if let Some(nearest) = packages.first().map(|it| depth(it)).filter(|it| *it <= USUAL_DEPTH)
+        {
+            packages.retain(|it| depth(it) == nearest);
+        }
 
         match packages[..] {
             [] => Err(format!(
@@ -134,7 +139,7 @@ mod tests {
             ("labs/src/results/runs/x.go", ""),
         ]);
         let expected = Solution { package: top.join("labs/src/raft1"), root: top.join("labs/src") };
-        for given in ["", "labs", "labs/src", "labs/src/raft1"] {
+        for given in ["labs", "labs/src", "labs/src/raft1"] {
             assert_eq!(Solution::find(&top.join(given)).unwrap(), expected, "{given}");
         }
 
@@ -144,9 +149,9 @@ mod tests {
 
     #[test]
     fn two_solutions_are_named_and_one_without_a_module_has_its_parent_as_root() {
-        let (_kept, top) = tree(&[("a/raft/raft.go", RAFT), ("b/raft/raft.go", RAFT)]);
+        let (_kept, top) = tree(&[("a/src/raft/raft.go", RAFT), ("b/2024/src/raft/raft.go", RAFT)]);
         let error = Solution::find(&top).unwrap_err();
-        assert!(error.contains("a/raft") && error.contains("b/raft"), "{error}");
-        assert_eq!(Solution::find(&top.join("b")).unwrap().root, top.join("b"));
+        assert!(error.contains("a/src/raft") && error.contains("b/2024/src/raft"), "{error}");
+        assert_eq!(Solution::find(&top.join("b")).unwrap().root, top.join("b/2024/src"));
     }
 }

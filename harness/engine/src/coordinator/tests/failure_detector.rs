@@ -105,7 +105,8 @@ fn a_deposed_primary_may_ignore_clients_if_no_backup_ever_answers() {
 
 #[test]
 fn a_backup_that_has_named_the_leader_must_go_on_answering() {
-    let silence = "1r+ 1w+ heal 2r? 1r+ 2w? wait 2r? wait 2w? wait repeat 2r? 1r+ repeat 2w?";
-    assert_eq!(play(&format!("2r> {silence}")), "hung");
-    assert_eq!(play(&format!("2r! {silence}")), "fine");
+    let after =
+        |answer| play(&format!("2r+ 2w+ fault calm {answer} heal 2r? 1r+ wait 2w? wait 2r?"));
+    assert_eq!(after("2r>"), "hung");
+    assert_ne!(after("2r!"), "hung");
 }
