@@ -120,6 +120,8 @@ func (o *observer) granted(v vote) {
 	}
 	// The fields have other values after a pre-vote, or if the peer has moved on.
 	if v.Term == o.read(o.layout.Term) && (!o.layout.HasVote() || v.Candidate == o.read(o.layout.Vote)) {
+		// Without a lock, no line has shown yet that a defeated candidate gave up its own vote.
+		o.update()
 		o.count(v)
 		o.update()
 	}
