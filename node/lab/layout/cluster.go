@@ -12,8 +12,8 @@ import (
 
 const (
 	peers = 3
-	// nobody is the number of no peer.
-	nobody = -1
+	// noPeer stands for a peer that is absent, such as the isolated one while all are connected.
+	noPeer = -1
 	// The cluster has settled if nothing has changed for this long, which is several heartbeats.
 	calm = 400 * time.Millisecond
 	// The lab allows five seconds for an election.
@@ -144,7 +144,7 @@ func (c *cluster) settle(index int) view {
 
 // await panics with a stuck if the cluster does not reach such a state, and stay in it.
 func (c *cluster) await(isDone func(now view, lowest int) bool) view {
-	previous := view{leader: nobody}
+	previous := view{leader: noPeer}
 	for deadline := time.Now().Add(settleLimit); time.Now().Before(deadline); {
 		time.Sleep(calm)
 		now, lowest, isAgreed := c.agreement()

@@ -31,7 +31,7 @@ type experiment struct {
 // hang in it. The last report is the result.
 func Find(s solution.Solution, report func(Layout)) {
 	e := &experiment{result: Unknown(), report: report}
-	e.cluster = &cluster{Solution: s, onVote: e.testVote, isolated: nobody, terms: map[string]int{}, commands: map[int]Entry{}, proposed: map[int]bool{}}
+	e.cluster = &cluster{Solution: s, onVote: e.testVote, isolated: noPeer, terms: map[string]int{}, commands: map[int]Entry{}, proposed: map[int]bool{}}
 	defer func() {
 		if cause := recover(); cause != nil && cause != (stuck{}) {
 			panic(cause)
@@ -143,7 +143,7 @@ func (e *experiment) withhold(now view) view {
 func (e *experiment) depose(now view) view {
 	e.isolate(now.leader)
 	e.elect()
-	e.isolate(nobody)
+	e.isolate(noPeer)
 	return e.elect()
 }
 
@@ -161,7 +161,7 @@ func (e *experiment) compact(now view, index int) view {
 	e.isolate((now.leader + 1) % peers)
 	now = e.replicate(e.elect())
 	e.snapshot(now.applied - 2)
-	e.isolate(nobody)
+	e.isolate(noPeer)
 	now = e.replicate(e.elect())
 
 	e.snapshot(now.applied)

@@ -28,7 +28,7 @@ type RaftLog struct {
 }
 
 // LogEntry is an entry, or a snapshot and its last entry. Indexes begin at 1. An entry's Data must
-// be equal on all nodes, and nobody may modify it.
+// be equal on all nodes, and is read-only.
 type LogEntry struct {
 	Index, Term uint64
 	Data        []byte
