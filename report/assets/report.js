@@ -199,7 +199,7 @@ const whole = document.getElementById("whole");
 const data = /** @type {Data | null} */ (JSON.parse(textOf("data")));
 /** @param {unknown} error */
 const cannotShow = (error) => whole?.replaceChildren(element("p", `This browser cannot show the operations: ${error}`));
-if (whole && data && (data.count > 0 || data.outline.length > 0)) {
+if (whole && data && (data.count > 0 || (data.findings[0]?.steps ?? []).length > 0)) {
   // The operations are at the end of the page, which may still be loading.
   const isLoaded = new Promise((done) => (document.readyState === "loading" ? addEventListener("DOMContentLoaded", done) : done(null)));
   const operations = isLoaded.then(() => readOperations(data));

@@ -138,7 +138,7 @@ function showWhole(place, data, cells, operations) {
       context.rect(left, y, right - left, h);
       context.clip();
       context.fillStyle = colour.ground;
-      context.fillText(label, left + (data.outline.length > 0 ? 11 : 3), y + h / 2);
+      context.fillText(label, left + ((data.findings[0]?.steps ?? []).length > 0 ? 11 : 3), y + h / 2);
       context.restore();
     }
   };
@@ -241,7 +241,7 @@ function showWhole(place, data, cells, operations) {
   /** The finding's operations stay visible at any zoom. @param {number} client @param {number} y @param {number} h */
   const drawCited = (client, y, h) => {
     const shortest = ((to - from) / (width - GUTTER)) * 5;
-    for (const at of data.finding.filter((one) => all.row[one] === client)) {
+    for (const at of (data.findings[0]?.cited ?? []).filter((one) => all.row[one] === client)) {
       const end = Math.max(Math.min(all.ended[at], last), all.began[at] + shortest);
       bar(all.began[at], end, y + 1, Math.max(1, h - 2), colour.marked, describe(at));
     }
@@ -416,7 +416,7 @@ function showWhole(place, data, cells, operations) {
    */
   const drawFinding = () => {
     const endOf = (/** @type {number} */ at) => (all.ended[at] === Infinity ? all.began[at] : all.ended[at]);
-    const time = data.found ?? data.finding.reduce((latest, at) => Math.max(latest, endOf(at)), -Infinity);
+    const time = (data.findings[0]?.found ?? null) ?? (data.findings[0]?.cited ?? []).reduce((latest, at) => Math.max(latest, endOf(at)), -Infinity);
     if (!(time >= from && time <= to)) return;
     const label = `finding at ${clock(time)}`;
     const room = context.measureText(label).width + 10;
@@ -436,7 +436,7 @@ function showWhole(place, data, cells, operations) {
     /** The right edge of the last number in each row. @type {Map<number, number>} */
     const taken = new Map();
     context.textAlign = "center";
-    data.outline.forEach((event, at) => {
+    ;    (data.findings[0]?.steps ?? []).forEach((event, at) => {
       const time = event.time / 1e3;
       const fault = faults.find((one) => one.id === event.fault);
       const node = Math.max(0, data.activity.nodes.findIndex((one) => one.name === event.nodes[0]));
@@ -550,10 +550,10 @@ function showWhole(place, data, cells, operations) {
   };
 
   const viewFinding = () => {
-    const marked = all.began.length > 0 ? data.finding : [];
+    const marked = all.began.length > 0 ? (data.findings[0]?.cited ?? []) : [];
     const ofOperations = marked.flatMap((at) => [all.began[at], all.ended[at]]).filter(Number.isFinite);
-    const ofOutline = data.outline.map((event) => event.time / 1e3);
-    const times = [...(ofOutline.length > 0 ? ofOutline : ofOperations), ...(data.found === null ? [] : [data.found])];
+    const ofOutline = (data.findings[0]?.steps ?? []).map((event) => event.time / 1e3);
+    const times = [...(ofOutline.length > 0 ? ofOutline : ofOperations), ...((data.findings[0]?.found ?? null) === null ? [] : [(data.findings[0]?.found ?? null)])];
     if (times.length === 0) return;
 
     const [start, end] = [Math.min(...times), Math.max(...times)];
@@ -562,7 +562,7 @@ function showWhole(place, data, cells, operations) {
   };
   const toFinding = () => {
     viewFinding();
-    if (all.began.length > 0 && data.finding.length > 0) select(data.finding[data.finding.length - 1]);
+    if (all.began.length > 0 && (data.findings[0]?.cited ?? []).length > 0) select((data.findings[0]?.cited ?? [])[(data.findings[0]?.cited ?? []).length - 1]);
   };
 
   /** @param {string} label @param {() => void} act */
@@ -572,7 +572,7 @@ function showWhole(place, data, cells, operations) {
     controls.append(button);
   };
   control("whole", () => view(first, last));
-  if (data.finding.length > 0 || data.found !== null) control("finding", toFinding);
+  if ((data.findings[0]?.cited ?? []).length > 0 || (data.findings[0]?.found ?? null) !== null) control("finding", toFinding);
   control("−", () => zoom(2));
   control("+", () => zoom(0.5));
   control("◀", () => view(from - (to - from) / 2, to - (to - from) / 2));

@@ -1,4 +1,4 @@
-//! The top of the page: the verdict in a sentence, what led there, and the timeline.
+//! The top of the page: the verdict in a sentence, and what led there.
 
 use maud::{Markup, html};
 use results::evidence::Evidence;
@@ -12,16 +12,6 @@ use crate::shown::{Lines, Shown, truncate};
 
 /// The longest headline that is taken from a check's reason or from a log, in characters.
 const HEADLINE_CHARS: usize = 200;
-/// The colours of the timeline, by their names in the style sheet.
-const LEGEND: [(&str, &str); 7] = [
-    ("fault", "fault"),
-    ("leader", "leader"),
-    ("soft", "killed or stopped"),
-    ("ok", "operation succeeded"),
-    ("failed", "failed"),
-    ("unknown", "outcome unknown"),
-    ("marked", "shows the violation"),
-];
 
 /// A crash or an alarm, in the product's own words.
 struct Quotation {
@@ -94,13 +84,13 @@ impl Page<'_> {
 
     fn sentences(&self) -> Markup {
         html! {
-            @if !self.outline.events.is_empty() {
+            @if let Some(outline) = self.told.first().map(|it| &it.outline).filter(|it| !it.events.is_empty()) {
                 ol .outline {
-                    @for event in &self.outline.events {
+                    @for event in &outline.events {
                         li { "At " (seconds(event.time)) ", " (Shown(&event.text)) "." }
                     }
                 }
-                @match self.outline.other_faults {
+                @match outline.other_faults {
                     0 => {},
                     1 => p .hint { "One other fault preceded the finding." },
                     count => p .hint { (count) " other faults preceded the finding." },
@@ -130,38 +120,6 @@ impl Page<'_> {
             },
             (Overall::HarnessFailure, _) => {
                 "Harness failure. This is not a finding about the system under test.".to_owned()
-            }
-        }
-    }
-
-    pub fn timeline(&self) -> Markup {
-        html! {
-            section aria-label="Timeline" {
-                (self.missing.note(&["history.jsonl", "faults.jsonl"]))
-                @match &self.overview {
-                    Some(overview) => {
-                        @if overview.omitted != [0, 0] {
-                            p .hint {
-                                "The page has " (overview.count) " operations; " (overview.omitted[0])
-                                " before and " (overview.omitted[1]) " after them are omitted."
-                            }
-                        }
-                        @if overview.shared_rows > 0 {
-                            p .hint {
-                                "There are more clients than rows: " (overview.shared_rows) " of them share rows with idle clients."
-                            }
-                        }
-                        p .legend {
-                            @for (colour, text) in LEGEND.iter().skip(if self.run.is_some() { 0 } else { 3 }) {
-                                span { i style={ "background:var(--" (colour) ")" } {} (text) } " "
-                            }
-                        }
-                        div #whole .whole {
-                            noscript { p { "This part needs JavaScript." } }
-                        }
-                    },
-                    None => p .warning { "The history cannot be read: " (Shown(&self.overview_error)) },
-                }
             }
         }
     }

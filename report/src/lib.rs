@@ -44,6 +44,7 @@ mod records;
 mod sequence;
 mod shown;
 mod story;
+mod timeline;
 
 use results::history::HistorySource;
 use results::manifest::RunManifest;
@@ -62,6 +63,11 @@ pub const MARK: &str = match str::from_utf8(STYLE.as_bytes().split_at(MARK_BYTES
 const MARK_BYTES: usize = 100;
 
 const STYLE: &str = include_str!("../assets/report.css");
+
+/// The fragment of a page's URL, without `#`, that opens it on the finding with this signature.
+pub fn anchor(signature: &str) -> String {
+    format!("finding-{:.12}", blake3::hash(signature.as_bytes()).to_hex())
+}
 
 /// A suggested command: its purpose, and the command line.
 pub type Command = (&'static str, String);

@@ -10,7 +10,7 @@ use results::history::HistorySource;
 use results::manifest::{RunManifest, RunOutcome};
 use results::timeline::Subject;
 use results::{Check, CheckVerdict, Error, RunDir, RunVerdict, ShouldStop};
-use serde_json::{Value as Json, json};
+use serde_json::Value as Json;
 
 use crate::activity::{self, Activity};
 use crate::expected::has_proof;
@@ -37,6 +37,23 @@ const COMPARE_HASHES: [Invariant; 4] = [
     Invariant::SnapshotMatching,
 ];
 
+/// A finding on which the page can open.
+pub struct Told {
+    /// The fragment of the page's URL that selects it.
+    pub anchor: String,
+    pub check: Check,
+    /// When it first showed, in nanoseconds of the run.
+    pub time: Option<u64>,
+    pub outline: Outline,
+}
+
+impl Told {
+    fn new(check: &Check, time: Option<u64>, outline: Outline) -> Told {
+        let signature = FindingRecord::of(check).map_or(check.name.clone(), |it| it.signature);
+        Told { anchor: crate::anchor(&signature), check: check.clone(), time, outline }
+    }
+}
+
 /// The content of the page.
 pub struct Page<'a> {
     title: String,
@@ -45,8 +62,8 @@ pub struct Page<'a> {
     /// The reason why there is no overview.
     pub overview_error: String,
     pub activity: Activity,
-    /// What led to the first finding.
-    pub outline: Outline,
+    /// The findings on which the page can open, the earliest first.
+    pub told: Vec<Told>,
     /// The Raft group whose leaders and events are shown.
     group: Option<&'a str>,
     pub run: Option<(&'a RunDir, &'a RunManifest)>,
@@ -105,7 +122,7 @@ pub fn of_run(
         overview_error: overview.as_ref().err().map(ToString::to_string).unwrap_or_default(),
         overview: overview.ok(),
         activity,
-        outline: Outline::default(),
+        told: Vec::new(),
         run: Some((run, manifest)),
         sequence: None,
         finding_time: None,
@@ -122,9 +139,11 @@ pub fn of_run(
     if !is_partial {
         page.finding_time = page.findings.first().and_then(|check| Subject::onset_of(run, check));
         page.sequence = page.sequence(run, manifest);
-        if let Some(check) = page.findings.first() {
-            page.outline = Outline::with_activity(run, check, &page.activity);
-        }
+        let told = |check| {
+            let outline = Outline::with_activity(run, check, &page.activity);
+            Told::new(check, Subject::onset_of(run, check), outline)
+        };
+        page.told = page.findings.iter().take(FINDINGS_MAX).map(told).collect();
     }
     page.render().into_string()
 }
@@ -162,7 +181,9 @@ pub fn of_history(
         overview: Some(overview),
         overview_error: String::new(),
         activity: Activity::default(),
-        outline: Outline::default(),
+        told: Vec::from_iter(
+            findings.iter().take(1).map(|it| Told::new(it, None, Outline::default())),
+        ),
         run: None,
         group: None,
         sequence: None,
@@ -280,30 +301,6 @@ impl Page<'_> {
         }
     }
 
-    /// The script's input.
-    fn data(&self) -> Json {
-        let Some(overview) = &self.overview else { return Json::Null };
-        let end =
-            self.run.and_then(|(_, manifest)| manifest.times.end).map_or(0, |end| end / 1_000);
-        let cited = self.findings.first().into_iter().flat_map(|it| self.cited(it));
-        json!({
-            "count": overview.count,
-            "texts": overview.texts,
-            "cells": overview.cells.count,
-            "history": overview.span,
-            "hasTimes": overview.has_times,
-            "span": [overview.span[0].min(end), overview.span[1].max(end)],
-            "names": overview.names,
-            "keys": overview.keys,
-            "clients": overview.clients,
-            "activity": self.activity,
-            "unit": overview.unit_ns as f64 / 1e3,
-            "outline": self.outline.events,
-            "found": self.finding_time.map(|ns| ns as f64 / 1e3),
-            "finding": BTreeSet::from_iter(cited.filter_map(|one| one.at)),
-        })
-    }
-
     /// What was tested, and what to do next.
     fn about(&self) -> Markup {
         html! {
@@ -389,14 +386,14 @@ impl Page<'_> {
     }
 
     /// The operations that a check cites, in the order of its evidence.
-    fn cited(&self, check: &Check) -> Vec<&CitedOp> {
+    pub fn cited(&self, check: &Check) -> Vec<&CitedOp> {
         let Some(overview) = &self.overview else { return Vec::new() };
         let events = events_of(check, self.by_position);
         events.iter().filter_map(|events| overview.cited.get(events.first()?)).collect()
     }
 
     /// The operation that cannot be linearized.
-    fn marked(&self, check: &Check) -> Option<&CitedOp> {
+    pub fn marked(&self, check: &Check) -> Option<&CitedOp> {
         let (at, events) = (Evidence::of(check).marked?, events_of(check, self.by_position));
         self.overview.as_ref()?.cited.get(events.get(at)?.first()?)
     }
