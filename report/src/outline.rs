@@ -6,7 +6,8 @@
 use results::evidence::{Evidence, event_times};
 use results::fault_group::Group;
 use results::marks::RunTimes;
-use results::timeline::{Op, Subject};
+use results::ops::Op;
+use results::timeline::Subject;
 use results::{Check, RunDir, RunManifest};
 use serde::Serialize;
 
@@ -122,7 +123,7 @@ pub fn seconds(ns: u64) -> String {
 }
 
 fn is_ok(op: &Op) -> bool {
-    op.completed["type"] == "ok"
+    op.is_ok()
 }
 
 /// The cited trace events and records, or else the start of a failure that cites nothing.
@@ -152,7 +153,7 @@ fn of_evidence(run: &RunDir, evidence: &Evidence, subject: &Subject) -> Vec<Even
 }
 
 fn ended(op: &Op) -> u64 {
-    op.completed["time"].as_u64().unwrap_or(u64::MAX)
+    op.end()
 }
 
 /// The last cited operations, among them a write if there is one. Those that only witness an
@@ -160,12 +161,12 @@ fn ended(op: &Op) -> u64 {
 fn cited(subject: &Subject) -> Vec<Op> {
     let mut all = subject.cited.clone();
     if all.iter().filter(|it| is_ok(it) && ended(it) <= subject.onset).count() > 1 {
-        all.retain(|it| if is_ok(it) { ended(it) } else { it.time() } <= subject.onset);
+        all.retain(|it| if is_ok(it) { ended(it) } else { it.invoked } <= subject.onset);
     }
 
     let mut last = all.split_off(all.len().saturating_sub(OPERATIONS_MAX));
-    if last.iter().all(Op::is_read) {
-        last.splice(..0, all.into_iter().rfind(|it| !it.is_read()));
+    if !last.iter().any(|it| it.writes) {
+        last.splice(..0, all.into_iter().rfind(|it| it.writes));
     }
     last
 }
@@ -174,14 +175,14 @@ fn cited(subject: &Subject) -> Vec<Op> {
 /// left unanswered.
 fn last_requests(run: &RunDir, subject: &Subject) -> Vec<Op> {
     let is_own = |op: &Op| {
-        subject.nodes.is_empty() || subject.nodes.iter().any(|it| Some(it.as_str()) == op.node())
+        subject.nodes.is_empty() || subject.nodes.iter().any(|it| Some(it) == op.node.as_ref())
     };
 
     let (mut answered, mut unanswered) = (None, None::<Op>);
-    for op in Op::all(run).filter(|it| it.time() <= subject.onset && is_own(it)) {
+    for op in Op::all(run).filter(|it| it.invoked <= subject.onset && is_own(it)) {
         if is_ok(&op) && ended(&op) <= subject.onset {
             (answered, unanswered) = (Some(op), None);
-        } else if !is_ok(&op) && unanswered.as_ref().is_none_or(|it| op.time() < it.time()) {
+        } else if !is_ok(&op) && unanswered.as_ref().is_none_or(|it| op.invoked < it.invoked) {
             unanswered = Some(op);
         }
     }
@@ -191,38 +192,38 @@ fn last_requests(run: &RunDir, subject: &Subject) -> Vec<Op> {
 /// `number` is its place in the counterexample, by which a finding names a transaction.
 fn of_operation(op: &Op, number: Option<usize>, cited: &[Op], activity: &Activity) -> Event {
     let [request, outcome] =
-        [op.request(), op.outcome()].map(|it| truncate(&it, VALUE_CHARS).into_owned());
-    let node = op.node().unwrap_or("a node");
-    let time = if is_ok(op) { ended(op) } else { op.time() };
+        [op.request(), op.result()].map(|it| truncate(&it, VALUE_CHARS).into_owned());
+    let node = op.node.as_ref().map_or("a node", |it| it.as_str());
+    let time = if is_ok(op) { ended(op) } else { op.invoked };
 
     let text = match number {
         _ if !is_ok(op) => format!("{node} is sent {request}, with the result: {outcome}"),
-        Some(at) if op.invoked["f"] == "txn" => {
-            let steps = op.completed["value"].to_string();
+        Some(at) if op.f == "txn" => {
+            let steps = op.value().to_string();
             format!("{node} commits T{}: {}", at + 1, truncate(&steps, 2 * VALUE_CHARS))
         }
         _ if outcome == "ok" => format!("{node} acknowledges {request}"),
         _ => format!("{node} answers {request} with {outcome}"),
     };
-    let remarks = [lacking(op, cited), circumstance(activity, node, op.time(), time)];
+    let remarks = [lacking(op, cited), circumstance(activity, node, op.invoked, time)];
     let remarks = String::from_iter(remarks.into_iter().flatten());
 
-    let client = op.invoked["client"].as_str().unwrap_or_default().to_owned();
-    let answered = (is_ok(op) || op.completed["type"] == "fail").then(|| ended(op));
+    let client = op.client.clone();
+    let answered = (is_ok(op) || op.has_failed()).then(|| ended(op));
     let call =
-        Some(Call { time: op.time(), answered, client, request, outcome: outcome + &remarks });
-    let nodes = Vec::from_iter(op.node().map(str::to_owned));
+        Some(Call { time: op.invoked, answered, client, request, outcome: outcome + &remarks });
+    let nodes = Vec::from_iter(op.node.as_ref().map(ToString::to_string));
     Event { call, ..Event::new(time, nodes, &(text + &remarks)) }
 }
 
 /// Names an element that a cited operation had added before this read of its collection.
 fn lacking(read: &Op, cited: &[Op]) -> Option<String> {
-    let elements = read.completed["value"].as_array().filter(|_| read.invoked["f"] == "read")?;
+    let elements = read.value().as_array().filter(|_| read.f == "read")?;
     let is_addition = |op: &&Op| {
-        let adds = op.invoked["f"] == "add" || op.invoked["f"] == "append";
-        adds && is_ok(op) && ended(op) < read.time() && op.invoked["key"] == read.invoked["key"]
+        let adds = op.f == "add" || op.f == "append";
+        adds && is_ok(op) && ended(op) < read.invoked && op.key == read.key
     };
-    let mut added = cited.iter().filter(is_addition).map(|it| &it.invoked["value"]);
+    let mut added = cited.iter().filter(is_addition).map(|it| &it.argument);
     added.find(|it| !elements.contains(it)).map(|it| format!(", which lacks {it}"))
 }
 

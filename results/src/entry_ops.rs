@@ -9,6 +9,7 @@ use std::ops::RangeInclusive;
 use serde_json::Value as Json;
 
 use crate::message_log::{self, Fate};
+use crate::ops::Op;
 use crate::{RunDir, window};
 
 /// Only the last part of an interval, of at most this length, is read. Otherwise reading a long run
@@ -44,15 +45,15 @@ impl EntryOps {
     pub fn of_run(run: &RunDir, times: &RangeInclusive<u64>) -> EntryOps {
         let from = (*times.start()).max(times.end().saturating_sub(LOOK_BACK_NS));
         let times = from..=*times.end();
-        let history = window::lines(&run.history(), "time", &times);
+        let history = Op::within(run, &times);
         let traces = window::traces_between(run, &times);
-        EntryOps::of(&history, &traces, &|client| is_duplicated(run, client, *times.end()))
+        EntryOps::of(history, &traces, &|client| is_duplicated(run, client, *times.end()))
     }
 
-    /// Joins history and trace events. `is_duplicated` returns whether the network duplicated a
+    /// Joins operations and trace events. `is_duplicated` returns whether the network duplicated a
     /// message of a client, if that is known.
     pub(crate) fn of(
-        history: &[Json],
+        history: impl IntoIterator<Item = Op>,
         traces: &[Json],
         is_duplicated: &dyn Fn(&str) -> Option<bool>,
     ) -> EntryOps {
@@ -159,27 +160,12 @@ fn index_in(text: &str) -> Option<u64> {
 }
 
 /// The operations of each client, by first message id.
-fn operations(history: &[Json]) -> HashMap<String, BTreeMap<u64, Operation>> {
+fn operations(history: impl IntoIterator<Item = Op>) -> HashMap<String, BTreeMap<u64, Operation>> {
     let mut operations: HashMap<String, BTreeMap<u64, Operation>> = HashMap::new();
-    let mut open: HashMap<i64, (String, u64)> = HashMap::new();
-    for event in history {
-        let Some(process) = event["process"].as_i64() else { continue };
-        if event["type"] != "invoke" {
-            if let Some((client, first)) = open.remove(&process)
-                && let Some(operation) =
-                    operations.get_mut(&client).and_then(|of_client| of_client.get_mut(&first))
-            {
-                operation.ended = Some(number(event, "time"));
-            }
-            continue;
-        }
-        let client = text(event, "client").to_owned();
-        let Some(first) = event["msg_ids"].as_array().and_then(|ids| ids.first()?.as_u64()) else {
-            continue;
-        };
-        let operation = Operation { name: operation_label(event), ended: None };
-        operations.entry(client.clone()).or_default().insert(first, operation);
-        open.insert(process, (client, first));
+    for op in history {
+        let Some(&first) = op.msg_ids.first() else { continue };
+        let operation = Operation { name: op.request(), ended: op.completed };
+        operations.entry(op.client).or_default().insert(first, operation);
     }
     operations
 }
@@ -205,19 +191,6 @@ pub(crate) fn number(of: &Json, field: &str) -> u64 {
     of[field].as_u64().unwrap_or(0)
 }
 
-/// An event's operation, key and value: `write k0 7`.
-pub(crate) fn operation_label(event: &Json) -> String {
-    let mut name = event["f"].as_str().unwrap_or_default().to_owned();
-    for part in [event.get("key"), event.get("value")].into_iter().flatten() {
-        match part {
-            Json::Null => {}
-            Json::String(part) => name.extend([" ", part]),
-            part => name.extend([" ", &part.to_string()]),
-        }
-    }
-    name
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -227,17 +200,22 @@ mod tests {
     /// Client `c0` writes 7 with request 1, and the write completes at `ended`. Two log entries
     /// carry the message ids in `requests`, and the second entry is appended at time 50.
     fn second_entry(requests: [u64; 2], ended: Option<u64>, duplicated: Option<bool>) -> EntryOps {
-        let mut history = vec![
-            json!({"time": 10, "process": 0, "type": "invoke", "f": "write", "key": "k0", "value": 7, "client": "c0", "msg_ids": [1]}),
-        ];
-        history.extend(ended.map(|time| json!({"time": time, "process": 0, "type": "ok"})));
+        let history = [Op {
+            client: "c0".into(),
+            f: "write".into(),
+            key: json!("k0"),
+            argument: json!(7),
+            msg_ids: vec![1],
+            completed: ended,
+            ..Op::default()
+        }];
         let apply = |idx: usize| {
             let request = json!({"client": "c0", "msg_id": requests[idx - 3]});
             json!({"ev": "apply", "idx": idx, "entry_term": 2, "ch": format!("hash {idx}"), "req": request})
         };
         let append =
             json!({"ev": "append", "t_ns": 50, "ents": [[4, 2, "cmd", "hash 4"]], "src": "n1"});
-        EntryOps::of(&history, &[apply(3), append, apply(4)], &|_| duplicated)
+        EntryOps::of(history, &[apply(3), append, apply(4)], &|_| duplicated)
     }
 
     #[test]

@@ -5,6 +5,7 @@
 //! - [`history`]: client operations, also in the formats of other tools; [`fault_log`]: injected
 //!   faults; [`message_log`]: messages and their fates; [`trace_file`]: the nodes' protocol traces;
 //!   [`calls`]: the client program's API calls.
+//! - [`ops`]: the typed operations of a run's history, and which of them write.
 //! - [`checkpoints`]: the lengths up to which these files are mutually consistent.
 //! - [`verdict`]: `verdict.json` and the exit codes; [`evidence`]: the evidence for a violation;
 //!   [`vacuity`]: the detection of vacuous runs; [`timeline`]: a run's events as sentences;
@@ -36,6 +37,7 @@ pub mod manifest;
 pub mod marks;
 pub mod message_log;
 pub mod observers;
+pub mod ops;
 pub mod power_loss;
 mod predecessors;
 pub mod run_dir;

@@ -11,12 +11,13 @@ mod faults;
 mod kills;
 mod links;
 pub mod merged;
+mod operations;
 mod own;
 mod subject;
 
 pub use crate::window::traces_between;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::ops::RangeInclusive;
 
 use protocol::trace::Fact;
@@ -24,9 +25,10 @@ use serde::Deserialize;
 use serde_json::Value as Json;
 
 use crate::calls::ApiCalls;
-use crate::entry_ops::{EntryOps, number, operation_label, text};
+use crate::entry_ops::{EntryOps, number, text};
 use crate::marks::RunTimes;
 use crate::message_log::{Fate, MessageRecord};
+use crate::ops::Op;
 use crate::predecessors::Predecessors;
 use crate::window::{self, ALWAYS};
 use crate::{FaultEvent, FaultOp, RunDir};
@@ -35,7 +37,7 @@ use kills::effective_faults;
 
 pub use faults::describe_fault;
 pub use own::own_steps;
-pub use subject::{Op, Subject};
+pub use subject::Subject;
 
 /// The number of steps kept at the start and at the end of a long timeline.
 const STEPS_FIRST: usize = 30;
@@ -78,7 +80,6 @@ pub fn of_run(run: &RunDir, detail: Detail) -> Vec<Step> {
         push_trace_events(&traces, &EntryOps::default(), &mut steps);
         return collapsed(merge_faults(steps, faults));
     }
-    let history = lines(&std::fs::read_to_string(run.history()).unwrap_or_default());
     let messages = crate::message_log::read_message_log(&run.messages());
     let messages = messages.map(|log| log.records).unwrap_or_default();
     let is_duplicated = |client: &str| {
@@ -86,8 +87,9 @@ pub fn of_run(run: &RunDir, detail: Detail) -> Vec<Step> {
         sent.peek()?;
         Some(sent.any(|message| matches!(message.fate, Fate::Duplicated | Fate::Replayed)))
     };
-    push_operations(&history, &mut steps);
-    push_trace_events(&traces, &EntryOps::of(&history, &traces, &is_duplicated), &mut steps);
+    steps.extend(operations::steps(run, &ALWAYS));
+    let entry_ops = EntryOps::of(Op::as_clients_saw(run), &traces, &is_duplicated);
+    push_trace_events(&traces, &entry_ops, &mut steps);
     push_messages(&messages, &mut steps);
     collapsed(merge_faults(steps, faults))
 }
@@ -96,9 +98,9 @@ pub fn of_run(run: &RunDir, detail: Detail) -> Vec<Step> {
 pub fn between(run: &RunDir, times: &RangeInclusive<u64>) -> Vec<Step> {
     let mut steps = Vec::new();
     let (faults, traces) = records(run, times, Detail::Everything, &mut steps);
-    let history = window::lines(&run.history(), "time", times);
-    push_operations(&history, &mut steps);
-    push_trace_events(&traces, &EntryOps::of(&history, &traces, &|_| None), &mut steps);
+    steps.extend(operations::steps(run, times));
+    let entry_ops = EntryOps::of(Op::within(run, times), &traces, &|_| None);
+    push_trace_events(&traces, &entry_ops, &mut steps);
     merge_faults(steps, faults)
 }
 
@@ -247,72 +249,6 @@ fn elide_middle(mut steps: Vec<Step>) -> Vec<Step> {
     let gap = Step::new(time, "", format!("… {left_out} steps are left out here …"));
     steps.splice(STEPS_FIRST..STEPS_FIRST + left_out, [gap]);
     steps
-}
-
-fn lines(text: &str) -> Vec<Json> {
-    text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
-}
-
-fn push_operations(history: &[Json], steps: &mut Vec<Step>) {
-    let mut open: HashMap<i64, (String, String)> = HashMap::new();
-    for event in history {
-        let Some(process) = event.get("process").and_then(Json::as_i64) else { continue };
-        let node = text(event, "node");
-        let (client, text) = match text(event, "type") {
-            // A read gets a single step, at its completion.
-            "invoke" if text(event, "f") == "read" => {
-                open.insert(process, (text(event, "client").to_owned(), operation_label(event)));
-                continue;
-            }
-
-            "invoke" => {
-                let (client, name) = (text(event, "client").to_owned(), operation_label(event));
-                let description = match node {
-                    "" | crate::assertions::CLIENT_PROGRAM => {
-                        format!("client {client} invokes {name}")
-                    }
-                    node => format!("client {client} invokes {name} at {node}"),
-                };
-                open.insert(process, (client.clone(), name));
-                (client, description)
-            }
-
-            kind => {
-                let Some((client, name)) = open.remove(&process) else { continue };
-                let error = event.get("error").map(|error| match error {
-                    Json::String(error) => error.clone(),
-                    other => other.to_string(),
-                });
-                let description = match (kind, error) {
-                    (_, status) if node == crate::assertions::CLIENT_PROGRAM => format!(
-                        "client {client}: {name} ends ({})",
-                        status.as_deref().unwrap_or("exit code 0")
-                    ),
-                    ("ok", _) if text(event, "f") == "read" => {
-                        let seen = event.get("value").cloned().unwrap_or(Json::Null);
-                        format!("client {client}: {name} sees {seen} (reply from {node})")
-                    }
-                    ("ok", _) if operation_label(event) == name || event.get("value").is_none() => {
-                        format!("client {client}: {name} succeeds (reply from {node})")
-                    }
-                    ("ok", _) => {
-                        let answer = &event["value"];
-                        format!("client {client}: {name} returns {answer} (reply from {node})")
-                    }
-                    ("fail", why) => {
-                        format!("client {client}: {name} failed ({})", why.unwrap_or_default())
-                    }
-                    (_, why) => format!(
-                        "client {client}: the outcome of {name} is unknown ({})",
-                        why.unwrap_or_default()
-                    ),
-                };
-                (client, description)
-            }
-        };
-
-        steps.push(Step::new(number(event, "time"), &client, text));
-    }
 }
 
 fn listed(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {

@@ -76,11 +76,11 @@ fn a_process_stays_at_one_node_and_reads_go_to_the_standby() {
 
     let run = results::RunDir::open(&scene.only_run("out")).unwrap();
     let mut nodes = std::collections::BTreeMap::new();
-    let served = results::timeline::Op::all(&run).filter(|it| it.completed["type"] == "ok");
-    for op in served.filter(|it| it.invoked["statements"].is_array()) {
-        let node = &op.completed["node"];
-        assert_eq!(node, if op.is_read() { "n2" } else { "n1" });
-        assert_eq!(nodes.entry(op.invoked["process"].as_i64()).or_insert(node.clone()), node);
+    let served = results::ops::Op::all(&run).filter(results::ops::Op::is_ok);
+    for op in served.filter(|it| !it.statements.is_empty()) {
+        let node = op.node.unwrap();
+        assert_eq!(node.as_str(), if op.writes { "n1" } else { "n2" });
+        assert_eq!(*nodes.entry(op.process).or_insert(node.clone()), node);
     }
     assert!((7..=12).contains(&nodes.len()), "{nodes:?}");
 }

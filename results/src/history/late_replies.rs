@@ -8,6 +8,7 @@ use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Seek as _, Write as _};
 use std::ops::Range;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use memchr::memmem::{Finder, find};
 
@@ -38,11 +39,9 @@ pub(super) fn copy(path: &Path) -> io::Result<Option<File>> {
     if !history.fill_buf()?.starts_with(START) {
         return Ok(None);
     }
-    let (mut late, prefix) = (BTreeSet::new(), Finder::new(LATE_PROCESS));
-    while history.read_until(b'\n', &mut line)? > 0 && line.ends_with(b"\n") {
-        if prefix.find(&line).is_some() {
-            late.extend(process(&line).and_then(|at| late_process(&line[at])));
-        }
+    let mut late = BTreeSet::new();
+    while history.read_until(b'\n', &mut line)? > 0 {
+        late.extend(late_process_of(&line).map(|process| process.to_string().into_bytes()));
         line.clear();
     }
     if late.is_empty() {
@@ -59,6 +58,13 @@ pub(super) fn copy(path: &Path) -> io::Result<Option<File>> {
     let mut copy = copy.into_inner()?;
     copy.rewind()?;
     Ok(Some(copy))
+}
+
+/// The process that gets a late reply in this line. A torn line has none.
+pub(crate) fn late_process_of(line: &[u8]) -> Option<i64> {
+    static PREFIX: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(LATE_PROCESS));
+    PREFIX.find(line).filter(|_| line.ends_with(b"\n"))?;
+    String::from_utf8(late_process(&line[process(line)?])?).ok()?.parse().ok()
 }
 
 /// Rewrites a line if it belongs to one of the `late` processes: a late reply becomes the process's

@@ -60,6 +60,7 @@ mod zip_times;
 pub use archive::{Folder, is_archive, unpack};
 pub use fields::{Timed, is_transaction};
 pub use format::Content;
+pub(crate) use late_replies::late_process_of;
 pub use late_replies::{LATE_PROCESS, open_with_late_replies};
 pub use limits::{ARCHIVE_BYTES_MAX, ARCHIVE_FILES_MAX, NESTING_MAX, PIPE_BYTES_HELD};
 pub use messages::{Messages, read_messages};

@@ -1,7 +1,6 @@
 //! Node logs, traces, faults and operations as one stream in run time: a k-way merge of their
 //! files.
 
-use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::ops::RangeInclusive;
 
@@ -11,10 +10,9 @@ use serde_json::Value as Json;
 
 use super::{effective_faults, push_faults, text};
 use crate::calls::ApiCalls;
-use crate::entry_ops::operation_label;
 use crate::marks::{RunTimes, UNKNOWN};
+use crate::ops::{self, Event, Op, Phase};
 use crate::run_dir::traced_incarnations;
-use crate::time_scan::{self, time_of};
 use crate::{FaultEvent, FaultOp, RunDir};
 
 /// The history is read from this long before the interval, because a completion takes its client
@@ -200,53 +198,75 @@ fn of_traces<'a>(
 }
 
 fn of_history<'a>(run: &RunDir, filter: &'a Filter) -> Source<'a> {
-    let times = filter.times.start().saturating_sub(LOOK_BACK_NS)..=*filter.times.end();
-    let lines = time_scan::scan(&run.history(), times, |_, line| time_of(line, "time"));
-    // Invocations by process, parsed only when they are needed.
-    let mut open: HashMap<u64, Vec<u8>> = HashMap::new();
-    Box::new(lines.filter_map(move |(time, line)| {
-        let process = time_of(&line, "process")?;
-        if time < *filter.times.start() {
-            open.insert(process, line);
-            return None;
-        }
-        let record: Json = serde_json::from_slice(&line).ok()?;
-        let invocation = if record["type"] == "invoke" {
-            open.insert(process, line);
-            None
-        } else {
-            open.remove(&process).and_then(|line| serde_json::from_slice::<Json>(&line).ok())
-        };
-        let both = [&record, invocation.as_ref().unwrap_or(&record)];
-        let field = |name: &str| both.iter().find_map(|event| event[name].as_str());
-        let node = field("node").map(NodeId::new);
-        if node.as_ref().is_some_and(|node| !filter.nodes.contains(node))
-            || filter.key.as_ref().is_some_and(|key| !both.iter().any(|it| has_key(it, key)))
-        {
-            return None;
-        }
-        let client = field("client").map_or_else(|| format!("process {process}"), str::to_owned);
-        let mut words = format!("{client} {} {}", text(&record, "type"), operation_label(&record));
-        if let Some(error) = record.get("error") {
-            let _ = write!(words, " error={error}");
-        }
-        Some(Entry { record, ..Entry::new(time, Kind::Op, node.as_ref(), words) })
+    let is_selected = |op: &Op| {
+        op.node.as_ref().is_none_or(|node| filter.nodes.contains(node))
+            && filter.key.as_ref().is_none_or(|key| {
+                is_key(&op.key, key) || has_key(&op.argument, key) || has_key(op.value(), key)
+            })
+    };
+    let events = ops::events(run, &filter.times, LOOK_BACK_NS);
+    Box::new(events.filter(move |event| is_selected(&event.op)).map(|event| Entry {
+        record: event.record(),
+        ..Entry::new(event.time, Kind::Op, event.op.node.as_ref(), describe(&event))
     }))
+}
+
+/// `c0 ok read k1 7`.
+fn describe(Event { phase, op, .. }: &Event) -> String {
+    let client = match op.client.as_str() {
+        "" => format!("process {}", op.process),
+        client => client.to_owned(),
+    };
+    let kind = if *phase == Phase::Invocation { "invoke" } else { op.outcome.name() };
+    let value = if op.is_ok() { op.value() } else { &op.argument };
+
+    let mut words = format!("{client} {kind} {}", op.label(value));
+    if !op.error().is_empty() {
+        let _ = write!(words, " error={}", Json::from(op.error()));
+    }
+    match phase {
+        Phase::Timeout => words + " (a late reply follows)",
+        Phase::LateReply => words + " (late reply)",
+        Phase::Invocation | Phase::Completion => words,
+    }
+}
+
+fn is_key(value: &Json, key: &str) -> bool {
+    match value {
+        Json::Number(number) => key.parse().is_ok_and(|key: serde_json::Number| key == *number),
+        other => other == key,
+    }
 }
 
 /// Looks for a `key` field at any depth, and for micro-operations `[f, key, …]`.
 fn has_key(value: &Json, key: &str) -> bool {
-    let is_key = |value: &Json| match value {
-        Json::Number(number) => key.parse().is_ok_and(|key: serde_json::Number| key == *number),
-        other => other == key,
-    };
     match value {
         Json::Object(fields) => {
-            is_key(&value["key"]) || fields.values().any(|field| has_key(field, key))
+            is_key(&value["key"], key) || fields.values().any(|field| has_key(field, key))
         }
-        Json::Array(items) => {
-            items.iter().any(|item| (item[0].is_string() && is_key(&item[1])) || has_key(item, key))
-        }
+        Json::Array(items) => items
+            .iter()
+            .any(|item| (item[0].is_string() && is_key(&item[1], key)) || has_key(item, key)),
         _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ops::tests::{LATE_REPLY, run_with};
+
+    #[test]
+    fn a_late_reply_and_its_timeout_refer_to_each_other() {
+        let (_out, run) = run_with(LATE_REPLY);
+        let filter = Filter { key: Some("k1".into()), ..Filter::new(&["n2".into()], 20..=50) };
+
+        assert_eq!(
+            Vec::from_iter(of_history(&run, &filter).map(|entry| entry.text)),
+            [
+                r#"c0 info write k1 101 error="timeout" (a late reply follows)"#,
+                "c0 ok write k1 101 (late reply)",
+            ]
+        );
     }
 }

@@ -1,16 +1,14 @@
 //! The objects and nodes that a finding is about, and the earlier steps that touched them.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 
 use protocol::NodeId;
 use serde_json::Value as Json;
 
 use super::Step;
 use crate::calls::ApiCalls;
-use crate::entry_ops::{number, operation_label, text};
 use crate::evidence::{Evidence, FindingRecord, line_times};
-use crate::script::micro_operations;
-use crate::time_scan::{self, ALWAYS};
+use crate::ops::Op;
 use crate::{Check, RunDir};
 
 /// The latest steps of each kind that [`Subject::lead_up`] keeps, and its limit for all kinds.
@@ -18,78 +16,6 @@ const STEPS_PER_KIND: usize = 2;
 const STEPS_MAX: usize = 20;
 /// The findings whose failed attempts are traced back. Each takes a pass over the history.
 const TRACED_MAX: usize = 16;
-
-/// An operation of a run's history.
-#[derive(Clone, Debug)]
-pub struct Op {
-    /// The line of its invocation, from 1.
-    pub line: u64,
-    /// The record of its invocation.
-    pub invoked: Json,
-    /// The record of its completion; null without one.
-    pub completed: Json,
-}
-
-impl Op {
-    /// The operations that observe an object without changing it.
-    pub const READS: &[&str] = &["get", "range", "read", "scan", "watch"];
-
-    /// The operations of a run, in the order of their completions. Unreadable lines are skipped.
-    pub fn all(run: &RunDir) -> impl Iterator<Item = Op> {
-        let mut lines = (1..).zip(time_scan::scan(&run.history(), ALWAYS, |_, _| Some(0)));
-        let mut open: BTreeMap<i64, Op> = BTreeMap::new();
-        std::iter::from_fn(move || {
-            for (line, (_, bytes)) in lines.by_ref() {
-                let record: Json = serde_json::from_slice(&bytes).unwrap_or_default();
-                let Some(process) = record["process"].as_i64() else { continue };
-                if record["type"] == "invoke" {
-                    open.insert(process, Op { line, invoked: record, completed: Json::Null });
-                } else if let Some(op) = open.remove(&process) {
-                    return Some(Op { completed: record, ..op });
-                }
-            }
-            open.pop_first().map(|it| it.1)
-        })
-    }
-
-    /// The time of its invocation.
-    pub fn time(&self) -> u64 {
-        number(&self.invoked, "time")
-    }
-
-    /// The node of its last attempt.
-    pub fn node(&self) -> Option<&str> {
-        self.completed["node"].as_str().or(self.invoked["node"].as_str())
-    }
-
-    /// Whether it only observes its object.
-    pub fn is_read(&self) -> bool {
-        Op::READS.contains(&text(&self.invoked, "f"))
-            || self.steps().is_some_and(|all| all.iter().all(|it| it[0] == "r"))
-    }
-
-    fn steps(&self) -> Option<&[Json]> {
-        micro_operations(&self.invoked["value"])
-    }
-
-    /// Its result, or why it has none.
-    pub fn outcome(&self) -> String {
-        match (text(&self.completed, "type"), &self.completed["value"]) {
-            ("ok", value) if self.is_read() || *value != self.invoked["value"] => value.to_string(),
-            ("ok", _) => "ok".to_owned(),
-            ("fail", _) => format!("failed ({})", text(&self.completed, "error")),
-            _ => match text(&self.completed, "error") {
-                "" => "unknown outcome".to_owned(),
-                error => format!("unknown outcome ({error})"),
-            },
-        }
-    }
-
-    /// Its type, key and argument.
-    pub fn request(&self) -> String {
-        operation_label(&self.invoked)
-    }
-}
 
 /// What a finding is about.
 #[derive(Clone, Debug)]
@@ -119,12 +45,13 @@ fn has_field(value: &Json, name: &str, is_it: &dyn Fn(&Json) -> bool) -> bool {
     }
 }
 
-fn is_ok(op: &Op) -> bool {
-    op.completed["type"] == "ok"
+/// Whether `is_it` holds for an operation's key, or for a key within its argument.
+fn names_key(op: &Op, is_it: &dyn Fn(&Json) -> bool) -> bool {
+    !op.key.is_null() && is_it(&op.key) || has_field(&op.argument, "key", is_it)
 }
 
 fn are_failures(cited: &[Op]) -> bool {
-    !cited.is_empty() && !cited.iter().any(is_ok)
+    !cited.is_empty() && !cited.iter().any(Op::is_ok)
 }
 
 /// If no cited operation succeeded: when the unbroken series of such failures began.
@@ -132,10 +59,11 @@ fn first_attempt(cited: &[Op], history: impl Iterator<Item = Op>) -> Option<u64>
     let last = cited.last().filter(|_| are_failures(cited))?;
 
     // A read's argument may select a replica, whereas each write has a new one.
-    let fields = if last.is_read() { &["f", "key", "value"][..] } else { &["f", "key"] };
-    let is_same = |op: &Op| fields.iter().all(|it| op.invoked[it] == last.invoked[it]);
+    let is_same = |op: &Op| {
+        op.f == last.f && op.key == last.key && (last.writes || op.argument == last.argument)
+    };
     let attempts = history.take_while(|it| it.line != last.line).filter(is_same);
-    attempts.fold(None, |first, op| first.or(op.completed["time"].as_u64()).filter(|_| !is_ok(&op)))
+    attempts.fold(None, |first, op| first.or(op.completed).filter(|_| !op.is_ok()))
 }
 
 impl Subject {
@@ -174,9 +102,7 @@ impl Subject {
 
             let mut nodes = finding.nodes;
             nodes.extend(evidence.named_nodes().cloned());
-            nodes.extend(
-                cited.iter().filter_map(|it| it.completed["node"].as_str().map(NodeId::new)),
-            );
+            nodes.extend(cited.iter().filter_map(Op::server).cloned());
 
             let time = finding.time_ns.or(evidence.first_record_time());
             let time = time.or_else(|| evidence.times_with(run, &times).into_iter().max());
@@ -186,7 +112,7 @@ impl Subject {
             let mut onset = finding.onset_ns.or(stated).or(evidence.onset_ns);
             if onset.is_none() && are_failures(&cited) && traced < TRACED_MAX {
                 traced += 1;
-                onset = first_attempt(&cited, Op::all(run));
+                onset = first_attempt(&cited, Op::as_clients_saw(run));
             }
 
             let onset = onset.map_or(time, |it| it.min(time));
@@ -200,7 +126,7 @@ impl Subject {
     /// threshold, has the time of the last invocation.
     pub fn onset_of(run: &RunDir, check: &Check) -> Option<u64> {
         let onset = Some(Subject::of(run, check).onset).filter(|it| *it != u64::MAX);
-        onset.or_else(|| Op::all(run).map(|it| it.time()).max())
+        onset.or_else(|| Op::all(run).map(|it| it.invoked).max())
     }
 
     /// Whether the counterexample has this operation.
@@ -210,7 +136,7 @@ impl Subject {
 
     /// Whether this key is an object of the finding.
     pub fn has_key(&self, key: &Json) -> bool {
-        let is_cited = !key.is_null() && self.cited.iter().any(|it| it.invoked["key"] == *key);
+        let is_cited = !key.is_null() && self.cited.iter().any(|it| it.key == *key);
         let text = key.to_string();
         is_cited || self.keys.contains(&text) || key.is_string() && self.reason.contains(&text)
     }
@@ -218,8 +144,7 @@ impl Subject {
     /// Whether an operation requests the finding's revision, or a write returns it.
     pub fn has_revision(&self, op: &Op) -> bool {
         let is_it = |it: &Json| self.revision.is_some_and(|revision| *it == revision);
-        is_it(&op.invoked["value"]["revision"])
-            || !op.is_read() && is_it(&op.completed["value"]["revision"])
+        is_it(&op.argument["revision"]) || op.writes && is_it(&op.value()["revision"])
     }
 
     /// Whether an operation concerns an object of the finding. One that names no key, such as a
@@ -234,9 +159,9 @@ impl Subject {
             return steps.iter().any(|it| is_object(&it[1]));
         }
 
-        let is_repeated = |it: &Op| it.invoked["key"].is_null() && it.request() == op.request();
-        has_field(&op.invoked, "key", &|key| self.has_key(key))
-            || !has_field(&op.invoked, "key", &|key| !key.is_null()) && !self.cited.is_empty()
+        let is_repeated = |it: &Op| it.key.is_null() && it.request() == op.request();
+        names_key(op, &|key| self.has_key(key))
+            || !names_key(op, &|key| !key.is_null()) && !self.cited.is_empty()
             || self.has_revision(op)
             || self.cited.iter().any(is_repeated)
     }
@@ -250,19 +175,19 @@ impl Subject {
             latest.push(step);
             latest.drain(..latest.len().saturating_sub(STEPS_PER_KIND));
         };
-        let is_write = |it: &Op| !it.is_read() && it.completed["type"] != "fail";
-        for op in Op::all(run).filter(|it| it.time() <= self.onset && is_write(it)) {
+        let is_write = |it: &Op| it.writes && !it.has_failed();
+        for op in Op::all(run).filter(|it| it.invoked <= self.onset && is_write(it)) {
             if self.is_touched_by(&op) && !self.cites(&op) {
-                let (client, f) = (text(&op.invoked, "client"), text(&op.invoked, "f"));
+                let (client, f) = (&op.client, &op.f);
                 let step =
-                    format!("client {client}: {:.300} -> {:.200}", op.request(), op.outcome());
+                    format!("client {client}: {:.300} -> {:.200}", op.request(), op.result());
                 // A refusal may be a reply of another shape, and must not displace a success.
-                let reply = &op.completed["value"];
+                let reply = op.value();
                 let fields = reply.as_object().map(|it| Vec::from_iter(it.keys()));
-                let shape = (&op.completed["type"], reply.is_string(), fields);
+                let shape = (op.outcome.name(), reply.is_string(), fields);
                 keep(
                     format!("{f} {} {shape:?}", self.has_revision(&op)),
-                    Step::new(op.time(), client, step),
+                    Step::new(op.invoked, client, step),
                 );
             }
         }
@@ -284,13 +209,22 @@ impl Subject {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ops::Outcome;
 
     #[test]
     fn the_onset_is_the_first_failure_after_the_last_success() {
         let op = |(line, (key, kind)): (u64, (&str, &str))| Op {
             line,
-            invoked: serde_json::json!({"f": "write", "key": key, "value": line}),
-            completed: serde_json::json!({"type": kind, "time": line}),
+            key: key.into(),
+            argument: line.into(),
+            writes: true,
+            completed: Some(line),
+            outcome: match kind {
+                "ok" => Outcome::Ok(Json::Null),
+                "fail" => Outcome::Failed(String::new()),
+                _ => Outcome::default(),
+            },
+            ..Op::default()
         };
         let ops =
             [("a", "fail"), ("a", "ok"), ("a", "info"), ("b", "ok"), ("a", "fail"), ("a", "fail")];
@@ -298,14 +232,6 @@ mod tests {
 
         assert_eq!(first_attempt(&ops[5..], ops.iter().cloned()), Some(3));
         assert_eq!(first_attempt(&ops[1..], ops.iter().cloned()), None);
-    }
-
-    #[test]
-    fn an_unknown_outcome_quotes_its_error() {
-        let completed = serde_json::json!({"type": "info", "error": "over quota"});
-        let op = Op { line: 1, invoked: serde_json::json!({"f": "write"}), completed };
-
-        assert_eq!(op.outcome(), "unknown outcome (over quota)");
     }
 
     #[test]

@@ -9,7 +9,8 @@ use cluster::system::api::FENCE;
 use protocol::NodeId;
 use results::fault_log::Cause;
 use results::marks::RunTimes;
-use results::timeline::{Op, Step, Subject, describe_fault, own_steps};
+use results::ops::Op;
+use results::timeline::{Step, Subject, describe_fault, own_steps};
 use results::{FaultEvent, FaultOp, RunDir, RunVerdict};
 
 use super::run_checks::{LOG_ALARMS, UNEXPECTED_EXIT};
@@ -90,13 +91,13 @@ fn last_restarts(run: &RunDir, manifest: &Manifest, until: u64) -> Vec<Step> {
 
 /// A missing write and the first faults during or after it. Final reads reveal the loss much later.
 fn faults_after_write(subject: &Subject, faults: &[FaultEvent]) -> Vec<Step> {
-    let Some(write) = subject.cited.iter().find(|it| !it.is_read()) else { return Vec::new() };
+    let Some(write) = subject.cited.iter().find(|it| it.writes) else { return Vec::new() };
     let step = |time, text| Step { time, at: String::new(), text };
 
-    let healed = faults.iter().filter(|it| it.op == FaultOp::Heal && it.time < write.time());
+    let healed = faults.iter().filter(|it| it.op == FaultOp::Heal && it.time < write.invoked);
     let healed = std::collections::HashSet::<_>::from_iter(healed.map(|it| it.id));
     let later = faults.iter().filter(|it| it.op == FaultOp::Inject && !healed.contains(&it.id));
-    let mut steps = vec![step(write.time(), format!("a client invokes {:.300}", write.request()))];
+    let mut steps = vec![step(write.invoked, format!("a client invokes {:.300}", write.request()))];
     steps.extend(later.take(FAULTS_AFTER_WRITE).map(|it| step(it.time, describe_fault(it))));
     steps
 }
@@ -104,9 +105,8 @@ fn faults_after_write(subject: &Subject, faults: &[FaultEvent]) -> Vec<Step> {
 /// The end of the last burst before a time.
 fn last_commands(run: &RunDir, until: u64) -> Vec<Step> {
     let (mut burst, mut is_over) = (Vec::new(), false);
-    for op in Op::all(run).filter(|it| it.time() <= until) {
-        let Some(command) = op.invoked["value"].as_str().filter(|_| op.invoked["f"] != FENCE)
-        else {
+    for op in Op::all(run).filter(|it| it.invoked <= until) {
+        let Some(command) = op.argument.as_str().filter(|_| op.f != FENCE) else {
             is_over = true;
             continue;
         };
@@ -114,10 +114,9 @@ fn last_commands(run: &RunDir, until: u64) -> Vec<Step> {
             burst.clear();
         }
 
-        let reply =
-            op.completed["value"]["reply"].as_str().map_or_else(|| op.outcome(), str::to_owned);
+        let reply = op.value()["reply"].as_str().map_or_else(|| op.result(), str::to_owned);
         burst.push(Step {
-            time: op.time(),
+            time: op.invoked,
             at: String::new(),
             text: format!("{command:.300} -> {reply:.120}"),
         });

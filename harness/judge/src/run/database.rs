@@ -37,9 +37,7 @@ pub fn name_nodes(run: &RunDir, findings: &mut [Finding]) {
         let Evidence { operations, lines, .. } = &mut finding.evidence;
         for (sentence, lines) in operations.iter_mut().zip(lines) {
             let op = subject.cited.iter().find(|it| lines.first() == Some(&it.line));
-            sentence.extend(
-                op.and_then(|it| it.completed["node"].as_str()).map(|it| format!(" at {it}")),
-            );
+            sentence.extend(op.and_then(|it| it.server()).map(|it| format!(" at {it}")));
         }
     }
 }

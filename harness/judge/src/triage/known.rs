@@ -13,7 +13,7 @@ use cluster::nemesis::needs::{self, Steps};
 use cluster::system::{KnownBug, vague_quotation};
 use jiff::civil;
 use results::evidence::Omitted;
-use results::timeline::Op;
+use results::ops::{Effect, Reads};
 use serde::{Deserialize, Serialize};
 
 use super::finding::{Failure, StoredFinding};
@@ -310,7 +310,8 @@ impl KnownFailure {
         if rate.is_some_and(|it| !(0.0..=1.0).contains(&it)) {
             return Some("has a `rate` that is no share from 0 to 1".to_owned());
         }
-        if let Some(read) = needs.operations.iter().find(|it| Op::READS.contains(&it.as_str())) {
+        let is_read = |kind: &&String| Reads::default().effect_of_kind(kind) == Effect::Read;
+        if let Some(read) = needs.operations.iter().find(is_read) {
             return Some(format!(
                 "needs `{read}`, but only operations that change something count"
             ));

@@ -13,7 +13,7 @@ use cluster::words::truncate;
 use judge::command_sources;
 use results::RunDir;
 use results::history::HistoryReader;
-use results::timeline::Op;
+use results::ops::Op;
 
 use crate::known::findings::key_of;
 
@@ -43,10 +43,10 @@ impl History {
     pub fn read(run: &RunDir) -> History {
         let mut entries = Vec::from_iter(Op::all(run).map(|op| Entry {
             line: op.line,
-            end: op.completed["time"].as_u64().unwrap_or(u64::MAX),
+            end: op.end(),
             key: key_of(&op),
-            is_relevant: !op.is_read() || op.completed["type"] == "ok",
-            text: format!("{} -> {}", op.request(), op.outcome()),
+            is_relevant: op.writes || op.is_ok(),
+            text: format!("{} -> {}", op.request(), op.result()),
         }));
         entries.sort_by_key(|it| it.line);
 

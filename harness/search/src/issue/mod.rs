@@ -142,13 +142,11 @@ impl Issue {
         let cited = seen
             .cited
             .iter()
-            .filter(|it| {
-                !manifest.internal.has_sql || it.invoked["f"] != "txn" || !reason.contains("T1")
-            })
+            .filter(|it| !manifest.internal.has_sql || it.f != "txn" || !reason.contains("T1"))
             .map(|it| {
-                let node = it.completed["node"].as_str().unwrap_or("any node");
-                let time = seconds(it.completed["time"].as_u64().unwrap_or(it.time()));
-                format!("{time} at {node}: {} -> {}", it.request(), it.outcome())
+                let node = it.server().map_or("any node", |node| node.as_str());
+                let time = seconds(it.completed.unwrap_or(it.invoked));
+                format!("{time} at {node}: {} -> {}", it.request(), it.result())
             });
         let replicas = check.evidence["differing"][0]["values"].as_object().into_iter().flatten();
         let replicas = replicas.map(|(node, value)| format!("{node} has {value}"));

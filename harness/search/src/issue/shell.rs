@@ -10,7 +10,7 @@ use cluster::programs::request_loop::fill;
 use cluster::system::Exchange;
 use cluster::system::api::{FENCE, SETUP, Tool};
 use results::RunDir;
-use results::timeline::Op;
+use results::ops::Op;
 use serde_json::{Value as Json, json};
 
 /// Stands for the node that a script selects. Its properties are then `{{NAME}}`.
@@ -151,15 +151,14 @@ impl Client {
 
     /// `None` if a program of its own served the operation.
     pub(super) fn shell_line(&self, op: &Op, node: &str) -> Option<String> {
-        let (kind, value) = (op.invoked["f"].as_str()?, &op.invoked["value"]);
-        let request =
-            json!({ "key": op.invoked["key"], "value": value, "from": value[0], "to": value[1] });
+        let (kind, value) = (op.f.as_str(), &op.argument);
+        let request = json!({ "key": op.key, "value": value, "from": value[0], "to": value[1] });
         self.line_of(kind, &request, node)
     }
 
     /// The headers whose hidden values differ among the setup and these operations.
     pub(super) fn ambiguous_headers(&self, ops: &[Op]) -> BTreeSet<String> {
-        let kinds = ops.iter().filter_map(|it| it.invoked["f"].as_str()).chain([SETUP]);
+        let kinds = ops.iter().map(|it| it.f.as_str()).chain([SETUP]);
         let tables =
             kinds.filter_map(|it| self.get(&["client", "http", it, "headers"])?.as_table());
 

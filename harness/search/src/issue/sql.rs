@@ -10,8 +10,8 @@ use cluster::words::markdown::{block, code};
 use cluster::words::truncate;
 use results::calls::{ApiCall, ApiCalls};
 use results::evidence::Evidence;
-use results::script::micro_operations;
-use results::timeline::{Op, Subject};
+use results::ops::Op;
+use results::timeline::Subject;
 use results::{Check, RunDir};
 
 use super::seconds;
@@ -31,9 +31,9 @@ pub fn spec(run: &RunDir) -> Option<Spec> {
 }
 
 fn keys(op: &Op) -> BTreeSet<String> {
-    let steps = micro_operations(&op.invoked["value"]).into_iter().flatten().map(|it| &it[1]);
+    let steps = op.steps().into_iter().flatten().map(|it| &it[1]);
     steps
-        .chain(op.invoked.get("key"))
+        .chain(Some(&op.key).filter(|it| !it.is_null()))
         .map(|it| it.as_str().map_or_else(|| it.to_string(), str::to_owned))
         .collect()
 }
@@ -71,7 +71,7 @@ impl Scope {
 
         if manifest.scenario.op.is_empty() && !named.is_empty() {
             let writes =
-                all.iter().rev().filter(|it| !it.is_read() && it.time() <= scope.subject.time);
+                all.iter().rev().filter(|it| it.writes && it.invoked <= scope.subject.time);
             let mut writes = Vec::from_iter(writes.map(keys));
             let mut before = usize::MAX;
             scope.keys = named;
@@ -94,13 +94,7 @@ impl Scope {
 
     /// The statements of each operation's last attempt. The earlier ones had no effect.
     pub fn steps(&self, run: &RunDir, ops: &[Op], check: &Check) -> Vec<Step> {
-        let attempt = |op: &Op| {
-            let ids = op.completed["msg_ids"].as_array().or(op.invoked["msg_ids"].as_array());
-            (
-                op.invoked["client"].as_str().map(str::to_owned),
-                ids.and_then(|it| it.last()?.as_u64()),
-            )
-        };
+        let attempt = |op: &Op| (Some(op.client.clone()), op.msg_ids.last().copied());
         let owners = BTreeMap::from_iter(ops.iter().map(|op| (attempt(op), op)));
         let owner = |call: &ApiCall| owners.get(&(call.client.clone(), call.msg_id)).copied();
         let mut calls = ApiCalls::read(run, |it| owner(it).is_some()).calls;
@@ -114,13 +108,12 @@ impl Scope {
                 .key
                 .as_ref()
                 .is_some_and(|it| !self.keys.is_empty() && !self.keys.contains(it));
-            if is_apart && op.is_read() {
+            if is_apart && !op.writes {
                 continue;
             }
 
             // Only transactions keep their process within one connection.
-            let connection =
-                (op.invoked["process"].as_i64(), (op.invoked["f"] != "txn").then_some(op.line));
+            let connection = (op.process, (op.f != "txn").then_some(op.line));
             let next = session_name(sessions.len());
             let session = sessions.entry(connection).or_insert(next).clone();
 
@@ -132,11 +125,11 @@ impl Scope {
                 text,
                 Act::Sql(SqlStep {
                     label: number.filter(|_| is_labelled).map(|it| format!("T{}", it + 1)),
-                    is_cited: self.subject.cites(op) && op.completed["type"] != "info",
+                    is_cited: self.subject.cites(op) && (op.is_ok() || op.has_failed()),
                     is_incidental: is_read(&call)
                         && !call.key.as_deref().is_some_and(|it| is_named(&self.subject, it))
                         && self.has_named_keys,
-                    has_committed: op.completed["type"] == "ok",
+                    has_committed: op.is_ok(),
                     session,
                     call,
                 }),

@@ -4,7 +4,7 @@ use cluster::manifest::DifferingField;
 use protocol::NodeId;
 use results::FaultEvent;
 use results::calls::{ApiCall, ApiCalls};
-use results::timeline::Op;
+use results::ops::Op;
 
 /// A numbered step, and the lines below it, in Markdown.
 pub struct Step {

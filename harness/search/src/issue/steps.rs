@@ -14,8 +14,9 @@ use results::calls::{ApiCall, ApiCalls};
 use results::fault_group::Group;
 use results::fault_log::{Cause, FaultParams, MatchedEvent};
 use results::marks::RunTimes;
+use results::ops::Op;
 use results::power_loss::PowerLoss;
-use results::timeline::{self, Op, Subject};
+use results::timeline::{self, Subject};
 use results::{Check, FaultEvent, FaultOp, RunDir};
 
 use super::shell::Client;
@@ -43,7 +44,7 @@ pub(super) fn gather(
     let probe = probe(run, manifest, subject, check);
     let mut subject = subject.clone();
     if let Some(probe) = &probe {
-        subject.time = subject.time.max(probe.time());
+        subject.time = subject.time.max(probe.invoked);
         subject.cited.push(probe.clone());
     }
     let is_of_probe = |call: &ApiCall| probe.as_ref().is_some_and(|it| is_part(call, it));
@@ -58,7 +59,7 @@ pub(super) fn gather(
         // A write's own lookups explain nothing, unless that write shows the failure.
         false => ops.iter().any(|op| {
             is_part(call, op)
-                && (!call.is_read_only || op.is_read() || op.completed["time"] == subject.time)
+                && (!call.is_read_only || !op.writes || op.completed == Some(subject.time))
         }),
     });
     let mut calls = std::mem::take(&mut tool.calls);
@@ -114,29 +115,29 @@ fn probe(run: &RunDir, manifest: &Manifest, subject: &Subject, check: &Check) ->
     let has_own = manifest.internal.states.is_some() || manifest.internal.has_sql;
     if check.name != judge::LIVENESS
         || has_own
-        || subject.cited.iter().any(|it| it.time() >= healed)
+        || subject.cited.iter().any(|it| it.invoked >= healed)
     {
         return None;
     }
 
     // By type and node. An answer ends the series.
     let (mut series, mut answered) = (BTreeMap::new(), BTreeSet::new());
-    for op in Op::all(run) {
-        let error = op.completed["error"].as_str().unwrap_or_default();
-        let kind = (op.invoked["f"].to_string(), op.node().map(str::to_owned));
+    for op in Op::as_clients_saw(run) {
+        let error = op.error();
+        let kind = (op.f.clone(), op.node.clone());
 
         // A node may always refuse some requests, as a replica refuses writes.
         let is_telling = answered.contains(&kind) || error == "timeout";
-        if op.completed["type"] == "ok" || cluster::manifest::is_observation(error) {
+        if op.is_ok() || cluster::manifest::is_observation(error) {
             series.remove(&kind);
             answered.insert(kind);
-        } else if is_telling && op.time() >= healed {
+        } else if is_telling && op.invoked >= healed {
             series.entry(kind).or_insert(op);
         }
     }
 
-    let is_elsewhere = |op: &Op| !subject.nodes.iter().any(|it| Some(it.as_str()) == op.node());
-    series.into_values().min_by_key(|it| (is_elsewhere(it), it.time()))
+    let is_elsewhere = |op: &Op| op.node.as_ref().is_none_or(|it| !subject.nodes.contains(it));
+    series.into_values().min_by_key(|it| (is_elsewhere(it), it.invoked))
 }
 
 pub(super) fn section(
@@ -216,21 +217,17 @@ fn operations(run: &RunDir, manifest: &Manifest, scope: &Scope, limit: usize) ->
     let subject = &scope.subject;
     let healed = manifest.times.healed_at.unwrap_or(u64::MAX);
     let is_scripted = |op: &Op| {
-        let key = op.invoked.get("key").filter(|it| !it.is_null());
-        manifest
-            .scenario
-            .op
-            .iter()
-            .any(|it| op.invoked["f"] == it.f.as_str() && key == it.key.as_ref())
+        let key = Some(&op.key).filter(|it| !it.is_null());
+        manifest.scenario.op.iter().any(|it| op.f == it.f && key == it.key.as_ref())
     };
     let is_step = |it: &Op| {
-        it.time() < healed
-            || !it.is_read()
+        it.invoked < healed
+            || it.writes
             || subject.cites(it)
             || subject.cited.is_empty() && is_scripted(it)
     };
     let mut all = Vec::from_iter(
-        Op::all(run).filter(|it| it.time() <= subject.time && is_step(it) && scope.has(it)),
+        Op::all(run).filter(|it| it.invoked <= subject.time && is_step(it) && scope.has(it)),
     );
     // Any write may count towards a crash or a hang, so a shell script keeps the fences.
     let keeps_fences =
@@ -238,10 +235,8 @@ fn operations(run: &RunDir, manifest: &Manifest, scope: &Scope, limit: usize) ->
     if manifest.internal.states.as_deref().is_some_and(|it| !keeps_fences(it)) {
         // Unless a script has it, a fence matters only as the write that the healed cluster does not accept.
         all.retain(|it| {
-            let is_unaccepted = it.time() >= healed && it.completed["type"] != "ok";
-            it.invoked["f"] != api::FENCE
-                || is_unaccepted
-                || api::is_scripted_fence(api::FENCE, &it.invoked["value"])
+            let is_unaccepted = it.invoked >= healed && !it.is_ok();
+            it.f != api::FENCE || is_unaccepted || api::is_scripted_fence(api::FENCE, &it.argument)
         });
     }
 
@@ -249,22 +244,21 @@ fn operations(run: &RunDir, manifest: &Manifest, scope: &Scope, limit: usize) ->
     // each result and the cited one suffice.
     let mut results = BTreeSet::new();
     all.retain(|it| {
-        let result = match it.completed["type"] == "ok" {
-            true => it.request() + &it.outcome(),
-            false => it.invoked["f"].to_string(),
+        let result = match it.is_ok() {
+            true => it.request() + &it.result(),
+            false => it.f.clone(),
         };
-        let is_retry = it.time() >= healed && (it.is_read() || it.completed["type"] != "ok");
+        let is_retry = it.invoked >= healed && (!it.writes || !it.is_ok());
         !is_retry || subject.cites(it) || results.insert(result)
     });
 
     let count = all.len();
     if count > limit {
         let has_object = all.iter().any(|it| subject.is_touched_by(it));
-        let matters = |it: &Op| !it.is_read() && (!has_object || subject.is_touched_by(it));
+        let matters = |it: &Op| it.writes && (!has_object || subject.is_touched_by(it));
         let latest = all.iter().rev().filter(|it| matters(it)).take(limit).map(|it| it.line);
         let latest = BTreeSet::from_iter(latest);
-        let is_setup =
-            |it: &Op| it.invoked["f"] == api::SETUP || it.invoked["f"] == "create" && matters(it);
+        let is_setup = |it: &Op| it.f == api::SETUP || it.f == "create" && matters(it);
         all.retain(|it| subject.cites(it) || is_setup(it) || latest.contains(&it.line));
     }
     let omitted = count - all.len();
@@ -273,14 +267,14 @@ fn operations(run: &RunDir, manifest: &Manifest, scope: &Scope, limit: usize) ->
 
 /// Whether the client program may have made the call for this operation.
 pub fn is_part(call: &ApiCall, op: &Op) -> bool {
-    let end = op.completed["time"].as_u64().unwrap_or(u64::MAX);
-    let is_at_node = [&op.invoked, &op.completed].iter().any(|it| it["node"] == call.node.as_str());
+    let end = op.end();
+    let is_at_node = [&op.first_node, &op.node]
+        .into_iter()
+        .flatten()
+        .any(|it| it.as_str() == call.node.as_str());
     is_at_node
-        && (op.time()..=as_read(end)).contains(&call.time)
-        && call
-            .key
-            .as_deref()
-            .is_none_or(|key| op.invoked["key"].as_str().is_none_or(|it| it == key))
+        && (op.invoked..=as_read(end)).contains(&call.time)
+        && call.key.as_deref().is_none_or(|key| op.key.as_str().is_none_or(|it| it == key))
 }
 
 /// The latest time that a client may read in this instant. A traced clock runs slightly ahead.
@@ -331,17 +325,16 @@ pub struct Sent {
 impl Sent {
     pub(super) fn of(op: &Op, client: Option<&Client>) -> Sent {
         // A command that crashes its node goes on to the others, which may refuse it.
-        let server = op.completed.get("node").filter(|_| op.completed["type"] == "ok");
-        let (value, node) = (&op.invoked["value"], server.unwrap_or(&op.invoked["node"]));
-        let completion = serde_json::from_value::<Completion>(op.completed["value"].clone());
+        let (value, node) = (&op.argument, if op.is_ok() { &op.node } else { &op.first_node });
+        let completion = serde_json::from_value::<Completion>(op.value().clone());
         let Completion { sent, reply, .. } =
-            completion.unwrap_or(Completion { reply: op.outcome(), ..Completion::default() });
+            completion.unwrap_or(Completion { reply: op.result(), ..Completion::default() });
 
         let command =
             sent.or_else(|| value.as_str().map(str::to_owned).or_else(|| client?.fence(value)));
         Sent {
             command: command.unwrap_or(op.request()),
-            node: node.as_str().unwrap_or_default().to_owned(),
+            node: node.as_ref().map(ToString::to_string).unwrap_or_default(),
             reply,
         }
     }
@@ -351,7 +344,7 @@ fn of_command(op: &Op, client: Option<&Client>) -> Step {
     let Sent { command, node, reply } = Sent::of(op, client);
     let below = Vec::from_iter((!reply.is_empty()).then(|| format!("Reply: {}", code(&reply))));
     Step {
-        time: op.time(),
+        time: op.invoked,
         text: send(&command, &node, client),
         below,
         act: Act::Command(op.clone()),
@@ -381,20 +374,21 @@ fn of_reads(divergence: &Divergence, reason: &str, client: Option<&Client>) -> V
 
 /// The history has only the time of an operation's first attempt, and the node of its last.
 fn of_operation(op: &Op, client: Option<&Client>) -> Step {
-    let [first, last] = [&op.invoked, &op.completed].map(|it| it["node"].as_str());
+    let [first, last] = [&op.first_node, &op.node].map(|it| Some(it.as_ref()?.as_str()));
     let (request, node) = (truncate(&op.request(), REQUEST_CHARS), first.or(last));
     let mut step = format!("Do {} at {}.", code(&request), escaped(node.unwrap_or("any node")));
-    if let attempts @ 2.. = op.completed["msg_ids"].as_array().map_or(0, Vec::len) {
+    if let attempts @ 2.. = op.msg_ids.len() {
         let last = escaped(last.unwrap_or("any node"));
         let _ =
             write!(step, " It takes {attempts} attempts; the result is from the last, at {last}.");
     }
-    let end = op.completed["time"].as_u64().map(|it| format!(" at {}", seconds(it)));
-    let result = code(&truncate(&op.outcome(), LINE_CHARS));
+    let late = if op.timeout.is_some() { ", after the client's timeout" } else { "" };
+    let end = op.completed.map(|it| format!(" at {}{late}", seconds(it)));
+    let result = code(&truncate(&op.result(), LINE_CHARS));
     let below =
         client.and_then(|it| it.shell_line(op, last.or(first)?)).map(|it| code(&it)).into_iter();
     let below = below.chain([format!("Result{}: {result}", end.unwrap_or_default())]).collect();
-    Step { time: op.time(), text: step, below, act: Act::Operation(op.clone()) }
+    Step { time: op.invoked, text: step, below, act: Act::Operation(op.clone()) }
 }
 
 /// The faults and restarts. Recorded calls replace the faults that request them.

@@ -17,7 +17,7 @@ use judge::triage::known::Known;
 use judge::triage::trial::{Observation, Wanted};
 use results::evidence::Omitted;
 use results::fault_log::read_fault_log;
-use results::timeline::Op;
+use results::ops::Op;
 use results::{CheckVerdict, FaultOp, RunDir, RunVerdict};
 
 use crate::run::Prepared;
@@ -172,7 +172,7 @@ pub fn circumstances(run: &RunDir, findings: &[Finding]) -> Vec<Circumstances> {
         let faults = faults.iter().filter(|it| it.time <= until).map(|it| Need::Fault(&it.fault));
         let keys = history.keys_of(finding, &cited);
         let steps = faults.chain(history.kinds(&keys, until).map(Need::Operation)).collect();
-        let writes = cited.iter().filter(|it| !it.is_read()).map(|it| it.request()).collect();
+        let writes = cited.iter().filter(|it| it.writes).map(|it| it.request()).collect();
         Circumstances { steps, keys, writes, time }
     };
     findings.iter().map(of_finding).collect()
@@ -180,7 +180,7 @@ pub fn circumstances(run: &RunDir, findings: &[Finding]) -> Vec<Circumstances> {
 
 /// The JSON text of an operation's key. An operation without one concerns every key.
 pub fn key_of(op: &Op) -> Option<String> {
-    op.invoked.get("key").filter(|it| !it.is_null()).map(ToString::to_string)
+    (!op.key.is_null()).then(|| op.key.to_string())
 }
 
 /// What one pass over a history retains.
@@ -196,9 +196,9 @@ impl Operations {
     fn read(run: &RunDir, lines: &BTreeSet<u64>) -> Operations {
         let mut all = Operations::default();
         for op in Op::all(run) {
-            if let Some(kind) = op.invoked["f"].as_str().filter(|_| !op.is_read()) {
-                let first = all.firsts.entry(key_of(&op)).or_default().entry(kind.to_owned());
-                first.and_modify(|it| *it = op.time().min(*it)).or_insert(op.time());
+            if op.writes {
+                let first = all.firsts.entry(key_of(&op)).or_default().entry(op.f.clone());
+                first.and_modify(|it| *it = op.invoked.min(*it)).or_insert(op.invoked);
             }
             if lines.contains(&op.line) {
                 all.cited.insert(op.line, op);

@@ -9,8 +9,9 @@ use judge::{LIVENESS, UNEXPECTED_EXIT};
 use nix::sys::signal::Signal::{self, SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV};
 use protocol::NodeId;
 use results::evidence::{Evidence, event_times};
+use results::ops::Op;
 use results::scenario::Mode;
-use results::timeline::{Op, Subject};
+use results::timeline::Subject;
 use results::{Check, RunDir, RunManifest, RunVerdict};
 
 pub use judge::causes::EXIT_DELAY_NS;
@@ -51,9 +52,9 @@ impl Moment {
         let (onset, evidence) = (Subject::onset_of(run, check)?, Evidence::of(check));
 
         // A server computes a wrong reply at any time after the request.
-        let replied = || Op::all(run).find(|it| it.completed["time"] == onset);
+        let replied = || Op::all(run).find(|it| it.completed == Some(onset));
         let op = (!evidence.lines.is_empty()).then(replied).flatten();
-        let server = op.as_ref().and_then(|it| it.completed["node"].as_str()).map(NodeId::new);
+        let server = op.as_ref().and_then(|it| it.node.clone());
 
         let events = event_times(&evidence.traces_in(run), &evidence.places).into_iter();
         let witness = events.max_by_key(|(_, time)| *time).map(|(place, _)| place.node);
@@ -64,7 +65,7 @@ impl Moment {
         let is_crash = check.name == UNEXPECTED_EXIT && tracer::check_architecture().is_ok();
         let exit = record.filter(|_| is_crash).and_then(|it| ending(&it.status));
         let margin = if exit.is_some() { EXIT_DELAY_NS } else { MARGIN_NS };
-        let at = op.map_or(onset.saturating_sub(margin), |it| it.time()) / MARGIN_NS * MARGIN_NS;
+        let at = op.map_or(onset.saturating_sub(margin), |it| it.invoked) / MARGIN_NS * MARGIN_NS;
         Some(Moment {
             check: check.name.clone(),
             onset,

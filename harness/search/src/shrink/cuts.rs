@@ -11,8 +11,9 @@ use cluster::manifest::{DifferingField, Manifest};
 use cluster::system::api::Save;
 use engine::coordinator::position_in;
 use protocol::NodeId;
+use results::ops::Op;
 use results::script::{ScriptedFault, ScriptedOp, micro_operations};
-use results::timeline::{Op, Subject};
+use results::timeline::Subject;
 use results::{Error, RunDir, Settings, Span};
 
 use super::explicit::{Operation, is_fence, operations, timed_faults, with_faults};
@@ -45,7 +46,7 @@ pub fn cuts(
 ) -> Result<Vec<Settings>, Error> {
     let (scenario, all) = (with_faults(run, manifest)?, workload(run, manifest, subject));
     let earlier =
-        Vec::from_iter(all.iter().map(|it| &it.recorded).filter(|it| it.time() <= subject.time));
+        Vec::from_iter(all.iter().map(|it| &it.recorded).filter(|it| it.invoked <= subject.time));
     let divergence = manifest.internal.states.iter().flat_map(|it| &it.divergence);
     let field = divergence.flat_map(|it| &it.fields).find(|it| reason.contains(&it.place()));
     let circles = if manifest.internal.states.is_some() {
@@ -114,8 +115,9 @@ fn workload(run: &RunDir, manifest: &Manifest, subject: &Subject) -> Vec<Operati
         (operations(run, manifest), manifest.times.healed_at.unwrap_or(u64::MAX));
     all.retain(|Operation { recorded: op, scripted }| {
         let is_underived = scripted.key.is_none() && scripted.value.is_object();
-        let is_workload = op.time() < workload_end(manifest) || is_underived;
-        !is_fence(manifest, op) && (op.time() < healed || is_workload && op.time() <= subject.time)
+        let is_workload = op.invoked < workload_end(manifest) || is_underived;
+        !is_fence(manifest, op)
+            && (op.invoked < healed || is_workload && op.invoked <= subject.time)
     });
     all
 }
@@ -126,9 +128,9 @@ fn lines<'a>(ops: impl IntoIterator<Item = &'a &'a Op>) -> BTreeSet<u64> {
 
 fn of_operations(all: &[&Op], subject: &Subject) -> Circles {
     let requests =
-        BTreeSet::from_iter(subject.cited.iter().filter(|it| it.is_read()).map(Op::request));
-    let is_poll = |op: &Op| op.is_read() && requests.contains(&op.request());
-    let is_write = |op: &Op| !op.is_read() && subject.is_touched_by(op);
+        BTreeSet::from_iter(subject.cited.iter().filter(|it| !it.writes).map(Op::request));
+    let is_poll = |op: &Op| !op.writes && requests.contains(&op.request());
+    let is_write = |op: &Op| op.writes && subject.is_touched_by(op);
     let mut cited = lines(all.iter().filter(|it| subject.cites(it)));
     let touching = lines(all.iter().filter(|it| is_write(it) || is_poll(it)));
 
@@ -139,8 +141,8 @@ fn of_operations(all: &[&Op], subject: &Subject) -> Circles {
             near.extend(latest.values());
         } else if subject.has_revision(op) {
             near.insert(op.line);
-        } else if is_write(op) && op.completed["type"] == "ok" {
-            latest.insert((op.invoked["f"].as_str(), op.invoked["key"].to_string()), op.line);
+        } else if is_write(op) && op.is_ok() {
+            latest.insert((op.f.as_str(), op.key.to_string()), op.line);
         }
     }
     if cited.len() < subject.cited.len() {
@@ -152,7 +154,7 @@ fn of_operations(all: &[&Op], subject: &Subject) -> Circles {
             lines(all.iter().rev().filter(|it| subject.is_touched_by(it)).take(LAST_OPERATIONS)),
         );
         near.extend(lines(
-            all.iter().rev().filter(|it| it.time() <= subject.onset).take(LAST_OPERATIONS),
+            all.iter().rev().filter(|it| it.invoked <= subject.onset).take(LAST_OPERATIONS),
         ));
     }
 
@@ -161,7 +163,7 @@ fn of_operations(all: &[&Op], subject: &Subject) -> Circles {
 
 /// A finding of the workload `api` cites nothing, but a divergence has a group and a read.
 fn of_commands(all: &[&Op], field: Option<&DifferingField>) -> Circles {
-    let text = |op: &Op| op.invoked["value"].as_str().unwrap_or_default().to_owned();
+    let text = |op: &Op| op.argument.as_str().unwrap_or_default().to_owned();
     let words = |text: &str| {
         BTreeSet::from_iter(text.split(|it: char| !it.is_alphanumeric()).map(str::to_owned))
     };
@@ -170,15 +172,13 @@ fn of_commands(all: &[&Op], field: Option<&DifferingField>) -> Circles {
 
     let is_in_group = |op: &Op| {
         field.is_none_or(|it| {
-            [&*it.group, cluster::system::api::WORKLOAD]
-                .iter()
-                .any(|name| op.invoked["key"] == *name)
+            [&*it.group, cluster::system::api::WORKLOAD].iter().any(|name| op.key == *name)
         })
     };
     let group = Vec::from_iter(all.iter().copied().filter(|it| is_in_group(it)));
     let last = lines(group.iter().rev().take(LAST_OPERATIONS));
     let naming = group.iter().rev().filter(|it| !words(&text(it)).is_disjoint(&objects));
-    let accepted = lines(group.iter().filter(|it| it.completed["value"]["refused"] != true));
+    let accepted = lines(group.iter().filter(|it| it.value()["refused"] != true));
 
     Circles {
         cited: with_creators(all, lines(naming.take(LAST_OPERATIONS))),
@@ -191,11 +191,7 @@ fn of_commands(all: &[&Op], field: Option<&DifferingField>) -> Circles {
 fn with_creators(all: &[&Op], mut kept: BTreeSet<u64>) -> BTreeSet<u64> {
     let mut used = BTreeSet::new();
     for op in all.iter().rev() {
-        let (kind, key, value) = (
-            op.invoked["f"].as_str().unwrap_or_default(),
-            &op.invoked["key"],
-            &op.invoked["value"],
-        );
+        let (kind, key, value) = (op.f.as_str(), &op.key, &op.argument);
         let (command, save) = Save::split(value.as_str().unwrap_or_default());
         let named = ["lease", "consumer"]
             .into_iter()
@@ -203,11 +199,9 @@ fn with_creators(all: &[&Op], mut kept: BTreeSet<u64>) -> BTreeSet<u64> {
 
         let creates = ["create", "subscribe", "lease-grant"].contains(&kind);
         let own = named.clone().or(Some(key.to_string())).filter(|_| creates);
-        let created =
-            save.map(|it| it.name.to_owned()).or(own).filter(|_| op.completed["type"] == "ok");
+        let created = save.map(|it| it.name.to_owned()).or(own).filter(|_| op.is_ok());
         let position = |value| position_in(value).map(|it| format!("{key} at {it}"));
-        let is_referred_to =
-            !op.is_read() && position(&op.completed["value"]).is_some_and(|it| used.contains(&it));
+        let is_referred_to = op.writes && position(op.value()).is_some_and(|it| used.contains(&it));
         if created.as_ref().is_some_and(|it| used.remove(it)) || is_referred_to {
             kept.insert(op.line);
         }

@@ -10,9 +10,9 @@ use cluster::manifest::Manifest;
 use cluster::system::api;
 use engine::coordinator::position_in;
 use results::fault_group::Group;
+use results::ops::Op;
 use results::scenario::Mode;
 use results::script::{Roles, ScriptedFault, ScriptedOp, scripted_faults};
-use results::timeline::Op;
 use results::{Error, FaultEvent, RunDir, Settings, Span};
 
 /// An operation of the history, and the entry of a script that repeats it.
@@ -42,7 +42,7 @@ pub(crate) fn with_operations(run: &RunDir, manifest: &Manifest) -> Result<Setti
 
 fn recorded_script(run: &RunDir, manifest: &Manifest) -> Vec<ScriptedOp> {
     let healed = manifest.times.healed_at.unwrap_or(u64::MAX);
-    let all = operations(run, manifest).into_iter().filter(|it| it.recorded.time() < healed);
+    let all = operations(run, manifest).into_iter().filter(|it| it.recorded.invoked < healed);
     all.map(|it| it.scripted).collect()
 }
 
@@ -114,24 +114,19 @@ pub(crate) fn with_faults(run: &RunDir, manifest: &Manifest) -> Result<Settings,
 pub(super) fn operations(run: &RunDir, manifest: &Manifest) -> Vec<Operation> {
     let (ready, mut positions) = (manifest.times.ready.unwrap_or(0), BTreeSet::new());
     let scripted = |op: Op| {
-        let record = &op.invoked;
-        let key = record.get("key").filter(|it| !it.is_null()).cloned();
-        let is_write = op.completed["type"] == "ok"
-            && !op.is_read()
-            && op.completed["value"] != record["value"];
-        let position = position_in(&op.completed["value"]).filter(|_| is_write);
+        let is_write = op.writes && *op.value() != op.argument;
+        let position = position_in(op.value()).filter(|_| is_write);
         // A refusal at its first node would make a transaction miss its turns.
-        let was_served = manifest.internal.has_sql && op.completed["type"] == "ok";
-        let server = if was_served { &op.completed } else { record };
+        let was_served = manifest.internal.has_sql && op.is_ok();
         let scripted = ScriptedOp {
-            client: record["client"].as_str()?.strip_prefix('c')?.parse().ok()?,
-            at: Span(Duration::from_nanos(op.time().checked_sub(ready)?)),
-            f: record["f"].as_str()?.to_owned(),
-            position: position.filter(|it| positions.insert((record["key"].to_string(), *it))),
-            key,
-            value: record["value"].clone(),
-            node: server["node"].as_str().map(Into::into),
-            statements: serde_json::from_value(record["statements"].clone()).unwrap_or_default(),
+            client: op.client.strip_prefix('c')?.parse().ok()?,
+            at: Span(Duration::from_nanos(op.invoked.checked_sub(ready)?)),
+            f: op.f.clone(),
+            position: position.filter(|it| positions.insert((op.key.to_string(), *it))),
+            key: Some(op.key.clone()).filter(|it| !it.is_null()),
+            value: op.argument.clone(),
+            node: if was_served { op.node.clone() } else { op.first_node.clone() },
+            statements: op.statements.clone(),
             ..ScriptedOp::default()
         };
         Some(Operation { recorded: op, scripted })
@@ -139,7 +134,7 @@ pub(super) fn operations(run: &RunDir, manifest: &Manifest) -> Vec<Operation> {
 
     // Test commands cannot be scripted.
     let all = Op::all(run).take_while(|_| manifest.internal.commands.is_none());
-    let all = all.filter(|it| !is_fence(manifest, it) || it.completed["type"] == "ok");
+    let all = all.filter(|it| !is_fence(manifest, it) || it.is_ok());
     let mut all = Vec::from_iter(all.filter_map(scripted));
     all.sort_by_key(|it| it.recorded.line);
 
@@ -152,5 +147,5 @@ pub(super) fn operations(run: &RunDir, manifest: &Manifest) -> Vec<Operation> {
 /// The harness adds its own fences to a script. The recorded ones matter only as writes, such as
 /// those that advance a revision.
 pub(super) fn is_fence(manifest: &Manifest, op: &Op) -> bool {
-    manifest.internal.states.is_some() && op.invoked["f"] == api::FENCE
+    manifest.internal.states.is_some() && op.f == api::FENCE
 }

@@ -13,8 +13,9 @@ use judge::signature::Signature;
 use judge::triage::recurrence::{Measurement, needed};
 use judge::triage::statistics::Rate;
 use results::evidence::Evidence;
+use results::ops::Op;
 use results::script::{Expectation, FailureEvidence};
-use results::timeline::{self, Detail, Op};
+use results::timeline::{self, Detail};
 use results::{RunDir, RunVerdict, Settings};
 
 use super::job::Job;
@@ -280,8 +281,8 @@ impl Confirmation {
             let (scripted, later) = ops.split_at(scenario.op.len().min(ops.len()));
             let cited = later.iter().filter(|it| subject.cites(it)).take(OPERATIONS_SHOWN);
             let ops = scripted.iter().chain(cited).map(|it| Step {
-                time: Some(it.time()),
-                text: format!("{} -> {}", it.request(), truncate(&it.outcome(), 200)),
+                time: Some(it.invoked),
+                text: format!("{} -> {}", it.request(), truncate(&it.result(), 200)),
             });
             confirmation.steps.extend(ops);
             confirmation.steps.sort_by_key(|it| it.time);

@@ -275,8 +275,8 @@ impl Api {
         // Other checks give a meaning to the names of built-in operations.
         let is_reserved = |name: &str| {
             [WORKLOAD, FENCE, SETUP, "write", "cas", "txn"].contains(&name)
+                || ["get", "range", "read", "scan", "watch"].contains(&name)
                 || table.groups.contains_key(name)
-                || results::timeline::Op::READS.contains(&name)
         };
         let is_free =
             |name: &String| !is_reserved(name) && self.commands.iter().all(|it| it.name != *name);

@@ -23,7 +23,8 @@ use cluster::system::api::{self, Api, FIRST_FENCE, Save};
 use cluster::words::{plural, truncate};
 use judge::finding::Finding;
 use judge::{LIVENESS, REPLICAS};
-use results::timeline::{Op, Subject};
+use results::ops::Op;
+use results::timeline::Subject;
 use results::{RunDir, derived};
 use serde_json::json;
 
@@ -202,8 +203,7 @@ fn symptom(Case { finding, subject, manifest, .. }: &Case<'_>, steps: &Steps) ->
     let is_lagging = finding.check.name == REPLICAS
         && manifest.internal.states.is_some()
         && finding.signature.anomaly() == "lagging";
-    let have_all_failed =
-        !subject.cited.is_empty() && subject.cited.iter().all(|it| it.completed["type"] != "ok");
+    let have_all_failed = !subject.cited.is_empty() && subject.cited.iter().all(|it| !it.is_ok());
     if finding.check.name == LIVENESS || is_lagging || have_all_failed {
         return Symptom::Outage;
     }
@@ -262,7 +262,7 @@ struct Writer<'a> {
 impl Writer<'_> {
     /// The nodes that take requests.
     fn servers(&self) -> Vec<String> {
-        let of_ops = self.steps.ops.iter().filter_map(|it| it.completed["node"].as_str());
+        let of_ops = self.steps.ops.iter().filter_map(|it| Some(it.server()?.as_str()));
         let all = of_ops.chain(
             self.case
                 .manifest
@@ -400,8 +400,7 @@ impl Writer<'_> {
         let is_operator = matches!(&step.act, Act::Call(call) if call.is_operator);
         self.commands += usize::from(request.line.is_some() && !is_operator);
         if let (Act::Operation(op), Some(_)) = (&step.act, &request.line)
-            && let Some(register) =
-                self.registers.add([&op.invoked, &op.completed], number, step.time, request.until)
+            && let Some(register) = self.registers.add(op, number, step.time, request.until)
         {
             request.settings += &assignment("register", &register.to_string());
         }
@@ -523,8 +522,7 @@ impl Writer<'_> {
         for name in NODE_VARIABLES {
             steps = variables::with_variable(&steps, &format!("{{{{{name}}}}}"), name);
         }
-        let saves =
-            self.steps.ops.iter().filter_map(|it| Save::split(it.invoked["value"].as_str()?).1);
+        let saves = self.steps.ops.iter().filter_map(|it| Save::split(it.argument.as_str()?).1);
         for slot in BTreeSet::from_iter(saves.map(|it| it.name)) {
             steps = variables::with_variable(&steps, &format!("<{slot}>"), &slot_variable(slot));
         }
@@ -603,8 +601,8 @@ const QUIET: &str = "SC1003,SC1111,SC1112,SC2016,SC2026,SC2154,SC2209,SC2317,SC2
 
 /// Keeps a value of a step's reply for later commands, since it may differ in each run.
 fn saving(op: &Op, number: usize) -> Option<String> {
-    let (_, save) = Save::split(op.invoked["value"].as_str()?);
-    let Save { name, field } = save.filter(|_| op.completed["value"]["saved"].is_string())?;
+    let (_, save) = Save::split(op.argument.as_str()?);
+    let Save { name, field } = save.filter(|_| op.value()["saved"].is_string())?;
     let filter = match field.starts_with('/') {
         true => field_filter(&api::Read::default(), field) + " | fromjson",
         false => format!("first(splits(\"\\n\") | match({}).captures[0].string)", json!(field)),

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use results::ops::Op;
 use serde_json::Value as Json;
 
 use super::words;
@@ -54,22 +55,16 @@ impl Registers {
         Registers { initial, all: Vec::new() }
     }
 
-    /// Adds a step by the records of its operation, and returns the number of its register. `None` if it is no register's operation.
-    pub fn add(
-        &mut self,
-        [invoked, completed]: [&Json; 2],
-        step: usize,
-        began: u64,
-        until: u64,
-    ) -> Option<usize> {
-        let (key, value) = (&invoked["key"], &invoked["value"]);
-        let kind = match invoked["f"].as_str()? {
+    /// Adds a step by its operation, and returns the number of its register. `None` if it is no register's operation.
+    pub fn add(&mut self, op: &Op, step: usize, began: u64, until: u64) -> Option<usize> {
+        let (key, value) = (&op.key, &op.argument);
+        let kind = match op.f.as_str() {
             "read" => Kind::Read,
             "write" => Kind::Write(value.clone()),
             "cas" => Kind::Cas { from: value[0].clone(), to: value[1].clone() },
             _ => return None,
         };
-        let is_optional = !matches!(kind, Kind::Read) && completed["type"] != "ok";
+        let is_optional = !matches!(kind, Kind::Read) && !op.is_ok();
 
         let number = self.all.iter().position(|(it, _)| it == key).unwrap_or_else(|| {
             self.all.push((key.clone(), Vec::new()));
@@ -167,6 +162,7 @@ fn allowed(accesses: &[Access], initial: &Json) -> Option<Vec<Results>> {
 
 #[cfg(test)]
 mod tests {
+    use results::ops::Outcome;
     use serde_json::json;
 
     use super::*;
@@ -175,9 +171,10 @@ mod tests {
     fn allowed(ops: &[(&str, Json, &str, [u64; 2])]) -> Vec<String> {
         let mut registers = Registers::new(None);
         for (step, (f, value, outcome, [began, until])) in (1..).zip(ops) {
-            let (invoked, completed) =
-                (json!({ "f": f, "value": value }), json!({ "type": outcome }));
-            registers.add([&invoked, &completed], step, *began, *until);
+            let outcome =
+                if *outcome == "ok" { Outcome::Ok(value.clone()) } else { Outcome::default() };
+            let op = Op { f: (*f).to_owned(), argument: value.clone(), outcome, ..Op::default() };
+            registers.add(&op, step, *began, *until);
         }
         let code = registers.code().unwrap().replace('\'', "").replace("allow 0 ", "");
         code.lines().map(str::to_owned).collect()

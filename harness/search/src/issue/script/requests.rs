@@ -9,7 +9,8 @@ use cluster::host::shell::quoted;
 use cluster::programs::request_loop::fill;
 use cluster::system::api::{FENCE, SETUP, Save};
 use results::calls::ApiCall;
-use results::timeline::{Op, Subject};
+use results::ops::Op;
+use results::timeline::Subject;
 use serde_json::{Value as Json, json};
 
 use super::{function, words};
@@ -101,16 +102,15 @@ pub struct Requests<'a> {
 
 impl Requests<'_> {
     fn role(&self, op: &Op, has_succeeded: bool, is_read: bool) -> Role {
-        let is_poll = op.invoked["f"] == "watch"
-            && self.subject.cited.iter().any(|it| it.request() == op.request());
-        let (is_cited, outcome) = (self.subject.cites(op) || is_poll, &op.completed["type"]);
-        let is_definite = outcome == "ok" || outcome == "fail";
-        let is_probe = op.time() >= self.healed && (is_cited || self.subject.cited.is_empty());
-        let was_answered =
-            op.completed["error"].as_str().is_some_and(cluster::manifest::is_observation);
+        let is_poll =
+            op.f == "watch" && self.subject.cited.iter().any(|it| it.request() == op.request());
+        let is_cited = self.subject.cites(op) || is_poll;
+        let is_definite = op.is_ok() || op.has_failed();
+        let is_probe = op.invoked >= self.healed && (is_cited || self.subject.cited.is_empty());
+        let was_answered = cluster::manifest::is_observation(op.error());
 
         match self.symptom {
-            Symptom::Outage if is_probe && outcome != "ok" && !has_succeeded && !was_answered => {
+            Symptom::Outage if is_probe && !op.is_ok() && !has_succeeded && !was_answered => {
                 Role::Outage
             }
             Symptom::Replies if is_cited && is_definite => Role::Evidence,
@@ -122,9 +122,7 @@ impl Requests<'_> {
 
     /// The request that has crashed a node has no reply.
     fn role_without_result(&self, op: &Op) -> Role {
-        let was_pending = op.completed["time"]
-            .as_u64()
-            .is_none_or(|end| super::as_read(end) >= self.subject.time);
+        let was_pending = op.completed.is_none_or(|end| super::as_read(end) >= self.subject.time);
         if self.symptom == Symptom::Other && was_pending { Role::Deliver } else { Role::Any }
     }
 
@@ -180,21 +178,19 @@ impl Requests<'_> {
 
     /// `None` for a fence or a setup command that was repeated later.
     pub fn of_command(&self, op: &Op) -> Option<Request> {
-        let (Sent { command, node, reply }, is_ok) =
-            (Sent::of(op, self.client), op.completed["type"] == "ok");
-        let role = match op.invoked["f"].as_str()? {
+        let (Sent { command, node, reply }, is_ok) = (Sent::of(op, self.client), op.is_ok());
+        let role = match op.f.as_str() {
             FENCE | SETUP if is_ok => Role::Until,
             FENCE | SETUP if self.role_without_result(op) == Role::Any => return None,
-            _ if is_ok && op.completed["value"]["refused"] != true => Role::Once,
+            _ if is_ok && op.value()["refused"] != true => Role::Once,
             _ => self.role_without_result(op),
         };
         // The script saves its own values.
-        let (symbolic, _) = Save::split(op.invoked["value"].as_str().unwrap_or_default());
-        let is_expanded =
-            op.completed["value"]["sent"].is_string() || !is_ok && !symbolic.is_empty();
+        let (symbolic, _) = Save::split(op.argument.as_str().unwrap_or_default());
+        let is_expanded = op.value()["sent"].is_string() || !is_ok && !symbolic.is_empty();
         let command = if is_expanded { symbolic } else { &command };
 
-        let until = op.completed["time"].as_u64().unwrap_or(u64::MAX);
+        let until = op.end();
         // A command that crashes its node is recorded as refused by the others.
         let recorded = if is_ok { reply } else { format!("{FAILED}no reply") };
         // The workload sends commands that a correct server rejects.
@@ -205,28 +201,26 @@ impl Requests<'_> {
     /// An operation of `[client.http]` or `[client.command]`.
     /// `None` if no node has executed it, so that it would only change the other replies.
     pub fn of_operation(&self, op: &Op) -> Option<Request> {
-        let was_refused = op.completed["type"] == "fail"
-            && !op.completed["error"].as_str().is_some_and(cluster::manifest::is_observation);
+        let was_refused = op.has_failed() && !cluster::manifest::is_observation(op.error());
         if was_refused && self.symptom == Symptom::Replies && !self.subject.cites(op) {
             return None;
         }
 
-        let (kind, is_ok) =
-            (op.invoked["f"].as_str().unwrap_or_default(), op.completed["type"] == "ok");
+        let (kind, is_ok) = (op.f.as_str(), op.is_ok());
         let is_http = self.client.is_some_and(|it| it.get(&["client", "http"]).is_some());
         let path = ["client", if is_http { "http" } else { "command" }, kind];
-        let node = op.node().unwrap_or("n1");
+        let node = op.node.as_ref().map_or("n1", |it| it.as_str());
         let line = self.client.and_then(|it| it.shell_line(op, ANY_NODE));
 
         let mut request = Request {
-            recorded: if is_ok { "" } else { FAILED }.to_owned() + &op.outcome(),
-            is_read: op.is_read(),
-            until: op.completed["time"].as_u64().unwrap_or(u64::MAX),
+            recorded: if is_ok { "" } else { FAILED }.to_owned() + &op.result(),
+            is_read: !op.writes,
+            until: op.end(),
             settings: self.signs(&path)
                 + &if is_http { String::new() } else { assignment("error", ERROR) },
-            ..Request::new(line, self.role(op, is_ok, op.is_read()), node)
+            ..Request::new(line, self.role(op, is_ok, !op.writes), node)
         };
-        if !op.is_read() {
+        if op.writes {
             request.settings = request.settings.replace("missing=", "absent=");
         } else {
             request.settings += &self.decoder(&path, is_http).unwrap_or_default();
@@ -255,8 +249,8 @@ impl Requests<'_> {
 
     /// What a read of this key can return.
     fn values_of(&self, read: &Op) -> BTreeSet<String> {
-        let own = self.ops.iter().filter(|it| it.invoked["key"] == read.invoked["key"]);
-        let values = own.map(|it| &it.invoked["value"]).chain([&read.completed["value"]]);
+        let own = self.ops.iter().filter(|it| it.key == read.key);
+        let values = own.map(|it| &it.argument).chain([read.value()]);
         values
             .map(|it| it.get(1).unwrap_or(it))
             .filter(|it| !it.is_null())

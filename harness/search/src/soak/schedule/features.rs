@@ -213,7 +213,7 @@ fn symptoms(run: &RunDir, verdict: &RunVerdict, healed_at: Option<u64>) -> Vec<S
             let is_same_comparison =
                 own.time == other.time && [name, signature].iter().all(|it| it.is_of(REPLICAS));
             let shares_key =
-                is_same_comparison || own.cited.iter().any(|it| other.has_key(&it.invoked["key"]));
+                is_same_comparison || own.cited.iter().any(|it| other.has_key(&it.key));
             let has_keys = !own.cited.is_empty() && !other.cited.is_empty();
             let shares_node = own.nodes.is_empty() || !own.nodes.is_disjoint(&other.nodes);
             let is_same_object = shares_key || shares_node && !has_keys;
