@@ -17,6 +17,7 @@ use crate::fault_log::FAULTS_FORMAT;
 use crate::history::HISTORY_FORMAT;
 use crate::json_file::{self, HasFormat};
 use crate::message_log::MESSAGES_FORMAT;
+use crate::ops::Reads;
 use crate::scenario::Settings;
 use crate::suppressed_output::SuppressedOutput;
 use crate::verdict::VERDICT_FORMAT;
@@ -287,6 +288,9 @@ pub struct RunManifest {
     pub scenario: Settings,
     /// The model of the history.
     pub model: WorkloadModel,
+    /// The operations that do not write.
+    #[serde(default)]
+    pub reads: Reads,
     /// The system's fault model.
     pub system_model: SystemModel,
     /// Whether the nodes write traces. Without them, the invariants are skipped.

@@ -60,6 +60,9 @@ pub struct Entry {
     pub description: Description,
     /// The guarantee that it requires.
     pub need: Need,
+    /// The operations that change nothing, each by its `f`. All others count as writes, except a
+    /// transaction of reads.
+    pub reads: &'static [&'static str],
     /// The prefix of its keys.
     prefix: &'static str,
     /// Whether each node holds a replica of a single object, and each client uses one node only.
@@ -74,6 +77,10 @@ impl Entry {
     pub fn bears_stale_reads(&self) -> bool {
         self.need != Need::FreshReads || self.begin_with_stale_reads.is_some()
     }
+
+    const fn reading(self, reads: &'static [&'static str]) -> Entry {
+        Entry { reads, ..self }
+    }
 }
 
 const fn entry(
@@ -85,13 +92,23 @@ const fn entry(
     begin: Begin,
 ) -> Entry {
     let description = Description { name, summary, model };
-    Entry { description, need, prefix, is_copied: false, begin, begin_with_stale_reads: None }
+    Entry {
+        description,
+        need,
+        reads: &[],
+        prefix,
+        is_copied: false,
+        begin,
+        begin_with_stale_reads: None,
+    }
 }
 
 const fn objects<O: Object>(name: &'static str, summary: &'static str, need: Need) -> Entry {
     let entry = entry(name, O::MODEL, summary, need, name, ObjectGenerator::<O>::begin);
     Entry { is_copied: O::IS_REPLICATED, ..entry }
 }
+
+const READ: &[&str] = &["read"];
 
 /// All built-in workloads.
 pub const CATALOGUE: &[Entry] = &[
@@ -102,7 +119,8 @@ pub const CATALOGUE: &[Entry] = &[
         Need::FreshReads,
         "k",
         |start| Box::new(Register::new(start.settings, start.names)),
-    ),
+    )
+    .reading(READ),
     entry(
         "read-write",
         "cas-register",
@@ -110,7 +128,8 @@ pub const CATALOGUE: &[Entry] = &[
         Need::FreshReads,
         "k",
         |start| Box::new(Register::new(start.settings, start.names).without_cas()),
-    ),
+    )
+    .reading(READ),
     entry(
         write_verify::NAME,
         write_verify::NAME,
@@ -118,7 +137,8 @@ pub const CATALOGUE: &[Entry] = &[
         Need::Acknowledged,
         "w",
         WriteVerify::begin,
-    ),
+    )
+    .reading(READ),
     entry(
         "list-append",
         "list-append",
@@ -142,13 +162,14 @@ pub const CATALOGUE: &[Entry] = &[
         Need::Snapshots,
         "account",
         bank::Bank::begin,
-    ),
+    )
+    .reading(READ),
     Entry {
         begin_with_stale_reads: Some(ObjectGenerator::<EventualSet>::begin),
-        ..objects::<Set>("set", "adds and reads on sets", Need::FreshReads)
+        ..objects::<Set>("set", "adds and reads on sets", Need::FreshReads).reading(READ)
     },
-    objects::<Log>("log", "appends and reads on logs", Need::FreshReads),
-    objects::<Counter>("counter", "adds and reads on counters", Need::FreshReads),
+    objects::<Log>("log", "appends and reads on logs", Need::FreshReads).reading(READ),
+    objects::<Counter>("counter", "adds and reads on counters", Need::FreshReads).reading(READ),
     objects::<Queue>("queue", "enqueues and dequeues on FIFO queues", Need::Acknowledged),
     objects::<Lock>(
         "lock",
@@ -159,26 +180,31 @@ pub const CATALOGUE: &[Entry] = &[
         "watch",
         "watches on logs: each client sees every change exactly once, in order",
         Need::Acknowledged,
-    ),
+    )
+    .reading(&["watch"]),
     // Maelstrom's workloads.
-    objects::<Echo>("echo", "nodes echo each request", Need::Acknowledged),
+    objects::<Echo>("echo", "nodes echo each request", Need::Acknowledged).reading(&["echo"]),
     objects::<UniqueIds>("unique-ids", "nodes generate unique identifiers", Need::Acknowledged),
     objects::<Broadcast>(
         "broadcast",
         "broadcast messages eventually reach every node",
         Need::Acknowledged,
-    ),
-    objects::<GSet>("g-set", "adds and reads on a replicated grow-only set", Need::Acknowledged),
+    )
+    .reading(READ),
+    objects::<GSet>("g-set", "adds and reads on a replicated grow-only set", Need::Acknowledged)
+        .reading(READ),
     objects::<GCounter>(
         "g-counter",
         "increments and reads on a replicated grow-only counter",
         Need::Acknowledged,
-    ),
+    )
+    .reading(READ),
     objects::<PnCounter>(
         "pn-counter",
         "increments, decrements and reads on a replicated counter",
         Need::Acknowledged,
-    ),
+    )
+    .reading(READ),
     Entry {
         // Maelstrom's keys are `"0"`, `"1"` and so on.
         prefix: "",
@@ -187,6 +213,7 @@ pub const CATALOGUE: &[Entry] = &[
             "Kafka-style logs: sends, and polls from an offset",
             Need::Acknowledged,
         )
+        .reading(&["poll", "committed"])
     },
     entry(
         checker::revisioned::NAME,
@@ -195,7 +222,8 @@ pub const CATALOGUE: &[Entry] = &[
         Need::FreshReads,
         "/",
         Revisioned::begin,
-    ),
+    )
+    .reading(&["range", "watch"]),
     entry(
         checker::message_stream::NAME,
         checker::message_stream::NAME,
@@ -203,7 +231,8 @@ pub const CATALOGUE: &[Entry] = &[
         Need::Acknowledged,
         "s",
         MessageStreams::begin,
-    ),
+    )
+    .reading(&["read", "scan"]),
 ];
 
 /// Maelstrom's names for workloads.

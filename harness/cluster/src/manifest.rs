@@ -53,32 +53,6 @@ pub fn operation_kind<'a>(f: &'a str, value: &Json) -> &'a str {
     if f == "txn" && steps.any(|step| step[0] != "r") { WRITING_TXN } else { f }
 }
 
-/// The operation kinds that do not write. Any other kind is assumed to write, including the kinds
-/// of a user's workload.
-const READS: [&str; 16] = [
-    "committed",
-    "contains",
-    "dequeue",
-    "drain",
-    "echo",
-    "fetch",
-    "get",
-    "list",
-    "poll",
-    "query",
-    "range",
-    "read",
-    "scan",
-    "select",
-    "txn",
-    "watch",
-];
-
-/// Whether operations of this kind may write.
-pub fn may_write(kind: &str) -> bool {
-    !kind.to_lowercase().split(['-', '_']).any(|word| READS.contains(&word))
-}
-
 /// Whether an operation with this error was executed, and observed the state.
 pub fn is_observation(error: &str) -> bool {
     matches!(error, "precondition-failed" | "key-does-not-exist")

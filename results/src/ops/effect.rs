@@ -1,6 +1,6 @@
 //! Decides whether an operation writes. An operation that nothing declares a read is a write.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, btree_set};
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
@@ -55,6 +55,15 @@ impl<Name: Into<String>> FromIterator<Name> for Reads {
     }
 }
 
+impl IntoIterator for Reads {
+    type Item = String;
+    type IntoIter = btree_set::IntoIter<String>;
+
+    fn into_iter(self) -> Self::IntoIter {
+        self.0.into_iter()
+    }
+}
+
 impl Reads {
     /// The field `reads` of a run's manifest.
     pub(super) fn of_run(run: &RunDir) -> Reads {
@@ -64,11 +73,6 @@ impl Reads {
         }
         let bytes = std::fs::read(run.manifest()).unwrap_or_default();
         serde_json::from_slice(&bytes).map_or_else(|_| Reads::default(), |it: Manifest| it.reads)
-    }
-
-    /// Adds the reads of a concurrent workload.
-    pub fn merge(&mut self, other: Reads) {
-        self.0.extend(other.0);
     }
 
     /// The effect of an operation. That of a transaction follows from its micro-operations.

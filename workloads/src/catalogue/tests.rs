@@ -202,6 +202,7 @@ fn every_workload_runs_to_completion_on_a_correct_store() {
             seen.insert(operation.f);
         }
         assert!(ok > 200, "{name}: {ok}");
+        assert_eq!(entry.reads.contains(&"read"), seen.contains("read"), "{name}: {seen:?}");
         let mut final_reads = 0;
         let mut is_first = true;
         for client in [2, 0, 1, 0, 1, 2] {

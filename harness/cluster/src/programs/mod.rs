@@ -17,6 +17,7 @@ pub mod runner;
 
 use std::path::Path;
 
+use results::ops::Reads;
 use serde::Deserialize;
 
 pub use checker::{Answer, ask};
@@ -40,6 +41,9 @@ pub struct OwnWorkload {
     /// The alternative to `checker`: a value of `--model`.
     #[serde(default)]
     pub model: Option<String>,
+    /// The operations that change nothing, each by its `f`. All others count as writes.
+    #[serde(default)]
+    pub reads: Reads,
 }
 
 impl OwnWorkload {

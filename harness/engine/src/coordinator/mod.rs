@@ -456,7 +456,8 @@ impl Coordinator {
                     && let Some(Action::Complete(operation)) =
                         out.iter().rfind(|it| matches!(it, Action::Complete(_)))
                 {
-                    self.faults.rejoining.completed(operation, served.invoked_at);
+                    let is_write = self.clients.is_write(operation.f, &operation.value);
+                    self.faults.rejoining.completed(operation, is_write, served.invoked_at);
                 }
                 if let Some(writer) = self.clients.writer.take() {
                     self.nodes.presumed_leader = self.nodes.ids.iter().position(|it| *it == writer);

@@ -21,6 +21,7 @@ use protocol::NodeId;
 use protocol::any::AnyRequest;
 use protocol::launch::Timing;
 use results::Settings;
+use results::ops::Reads;
 use results::scenario::Episode;
 use results::script::{EventTrigger, ScriptedFault, ScriptedOp};
 use workloads::Operation;
@@ -163,6 +164,8 @@ pub struct ClientPlan {
     pub op_timeout: Duration,
     /// Scripted operations. If there are any, they replace those of the workload.
     pub script: Vec<(ScriptedOp, Operation)>,
+    /// The operations that do not write.
+    pub reads: Reads,
     /// A run with fewer successful operations is vacuous.
     pub min_ok: u64,
     /// Whether an attempt of a client may start a process.

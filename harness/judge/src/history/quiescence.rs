@@ -17,8 +17,9 @@ use crate::watch::Watch;
 /// final reads.
 const QUIESCENCE_NS: u64 = 5_000_000_000;
 
-/// Reads, and the other operations that a final phase repeats.
-const READ_ONLY: [&str; 13] = [
+/// The operations that a final phase repeats, in a run or in a history of another tool. Some of
+/// them write, but none is an update that replicas must converge on.
+const FINAL_OPERATIONS: [&str; 13] = [
     "fence",
     "scan",
     "fetch",
@@ -65,7 +66,7 @@ impl QuiescentReads<'_> {
         let mut reads: HashMap<u64, u64> = HashMap::new();
         while let Some(Ok(event)) = reader.next() {
             let time = reader.time_ns();
-            if !READ_ONLY.contains(&&*event.f) {
+            if !FINAL_OPERATIONS.contains(&&*event.f) {
                 last_update_ns = time;
                 reads.clear();
             } else if let (EventKind::Invoke, Some(time)) = (event.kind, time) {

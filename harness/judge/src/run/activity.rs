@@ -3,34 +3,16 @@
 //! Totals would hide that one kind, such as writes, never succeeded, or stopped succeeding after
 //! the last heal. `tested` and the check `liveness` use these counts to notice that.
 
-use std::collections::{BTreeMap, HashMap};
-use std::fs::File;
-use std::io::{BufRead as _, BufReader};
+use std::collections::BTreeMap;
 
-use cluster::manifest::{Manifest, Outcomes, STOPPED, is_observation, may_write, operation_kind};
+use cluster::manifest::{Manifest, Outcomes, STOPPED, is_observation, operation_kind};
 use protocol::NodeId;
 use results::RunDir;
-use serde::Deserialize;
-use serde_json::Value as Json;
+use results::ops::{Effect, Op};
 
 use super::parts;
 use crate::history::tally::FaultTimes;
 use crate::signature::text;
-
-#[derive(Deserialize)]
-struct Line {
-    process: Json,
-    r#type: String,
-    f: String,
-    #[serde(default)]
-    key: Json,
-    #[serde(default)]
-    value: Json,
-    #[serde(default)]
-    error: Option<String>,
-    #[serde(default)]
-    time: u64,
-}
 
 /// A register counts as unreadable after this many failures once the system has had time to
 /// recover, such as failures of its final read.
@@ -106,7 +88,6 @@ impl Activity {
     /// Reads the history, and skips its unreadable lines.
     pub fn of(run: &RunDir, manifest: &Manifest, faults: Option<FaultTimes>) -> Activity {
         let mut activity = Activity::default();
-        let Ok(history) = File::open(run.history()) else { return activity };
 
         let (clients, parts) =
             (i64::from(manifest.scenario.clients.max(1)), parts::of(manifest).len());
@@ -126,39 +107,31 @@ impl Activity {
         }));
 
         let mut registers = BTreeMap::<String, Register>::new();
-        let (mut kinds, mut invoked) = (BTreeMap::<(usize, String), Kind>::new(), HashMap::new());
-        for line in BufReader::new(history).lines().map_while(Result::ok) {
-            let Ok(line) = serde_json::from_str::<Line>(&line) else { continue };
-            let Some(process) = line.process.as_i64() else { continue };
-            if has_commands && line.f != "during" {
-                continue;
-            }
-            if line.r#type == "invoke" {
-                invoked.insert(process, line.time);
-                activity.invoked_in_test += u64::from(line.time < test_ends_at);
-                continue;
-            }
+        let mut kinds = BTreeMap::<(usize, String), Kind>::new();
+        for op in Op::as_clients_saw(run).filter(|op| !has_commands || op.f == "during") {
+            let (began, is_ok, error) = (op.invoked, op.is_ok(), op.error());
+            activity.invoked_in_test += u64::from(began < test_ends_at);
+            let Some(ended) = op.completed else { continue };
 
-            let began = invoked.remove(&process).unwrap_or(line.time);
-            let name = line.key.as_str().filter(|_| has_commands);
-            let name = name.unwrap_or(operation_kind(&line.f, &line.value)).to_owned();
-            if line.r#type == "ok" && !has_commands && may_write(&name) {
+            let name = op.key.as_str().filter(|_| has_commands);
+            let name = name.unwrap_or_else(|| operation_kind(&op.f, &op.argument)).to_owned();
+            let is_write = op.writes && manifest.reads.effect_of_kind(&name) == Effect::Write;
+            if is_ok && !has_commands && is_write {
                 activity.last_write_ns = activity.last_write_ns.max(Some(began));
             }
 
-            let part = parts::owner(process, clients, parts);
+            let part = parts::owner(op.process, clients, parts);
             let kind = kinds.entry((part, name)).or_default();
             let outcomes =
                 if began < healed_at { &mut kind.before_heal } else { &mut kind.after_heal };
 
-            let (is_ok, error) = (line.r#type == "ok", line.error.unwrap_or_default());
             let is_stopped = has_commands && error == STOPPED;
             activity.overlaps_faults |= (is_ok || is_stopped)
-                && faults.is_some_and(|it| began < it.to_ns && line.time > it.from_ns);
+                && faults.is_some_and(|it| began < it.to_ns && ended > it.from_ns);
 
             if let Some(&Some(is_built_in)) = are_built_in.get(part) {
-                let register = registers.entry(line.key.to_string()).or_default();
-                let is_served = is_ok || is_observation(&error);
+                let register = registers.entry(op.key.to_string()).or_default();
+                let is_served = is_ok || is_observation(error);
                 register.is_valid |= is_built_in || is_served;
                 register.has_served_again |= is_served && began >= healed_at;
                 register.final_failures += u64::from(!is_served && began >= recovered_at);
@@ -167,17 +140,17 @@ impl Activity {
             if is_ok {
                 outcomes.ok += 1;
                 activity.ok_in_test += u64::from(began < test_ends_at);
-            } else if is_observation(&error) {
+            } else if is_observation(error) {
                 outcomes.observed += 1;
             } else if !is_stopped {
                 outcomes.failed += 1;
-                if line.time > healed_at {
-                    *activity.errors_after_heal.entry(text::of(&error)).or_default() += 1;
+                if ended > healed_at {
+                    *activity.errors_after_heal.entry(text::of(error)).or_default() += 1;
                 }
                 if kind.first_error.is_empty() {
-                    kind.first_error.clone_from(&error);
+                    error.clone_into(&mut kind.first_error);
                 }
-                kind.last_error = error;
+                error.clone_into(&mut kind.last_error);
             }
         }
 
@@ -194,7 +167,6 @@ impl Activity {
 mod tests {
     use std::time::Duration;
 
-    use cluster::manifest::may_write;
     use serde_json::json;
 
     use super::*;
@@ -222,10 +194,33 @@ mod tests {
         std::fs::write(run.history(), history + "{\"torn").unwrap();
         let activity = Activity::of(&run, &manifest, None);
         let [reads, writes] = &activity.kinds[..] else { panic!("two kinds") };
-        assert!(!may_write(&reads.name) && may_write(&writes.name));
+        assert_eq!([&reads.name, &writes.name], ["txn", "txn that writes"]);
         let counts = |it: Outcomes| (it.ok, it.observed, it.failed);
         assert_eq!([writes.before_heal, writes.after_heal].map(counts), [(1, 0, 1), (0, 1, 1)]);
         assert_eq!((activity.ok_in_test, activity.invoked_in_test), (1, 2));
         assert_eq!(activity.errors_after_heal, [("term #".to_owned(), 1)].into());
+    }
+
+    #[test]
+    fn an_undeclared_operation_is_a_write_and_a_late_reply_is_no_success() {
+        let temp = tempfile::tempdir().unwrap();
+        let run = RunDir::create(temp.path(), 0, || 1).unwrap();
+        let events = [
+            (1, json!(0), "invoke", "fetch-add"),
+            (2, json!(0), "ok", "fetch-add"),
+            (3, json!(0), "invoke", "dequeue"),
+            (4, json!(0), "ok", "dequeue"),
+            (5, json!(0), "invoke", "fetch-add"),
+            (6, json!(0), "info", "fetch-add"),
+            (7, json!("late-0"), "ok", "fetch-add"),
+        ];
+        let events = events.map(|(time, process, kind, f)| {
+            json!({ "time": time, "process": process, "type": kind, "f": f }).to_string() + "\n"
+        });
+        std::fs::write(run.history(), events.concat()).unwrap();
+
+        let activity = Activity::of(&run, &cluster::testing::manifest(), None);
+        assert_eq!(activity.last_write_ns, Some(1));
+        assert_eq!((activity.kinds[1].succeeded(), activity.kinds[1].failed()), (1, 1));
     }
 }

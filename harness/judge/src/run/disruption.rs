@@ -4,14 +4,14 @@
 //! have fired, and a valid verdict says little.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
-use std::io::{BufRead as _, BufReader};
 use std::ops::Range;
 use std::time::Duration;
 
-use cluster::manifest::{Manifest, STOPPED, is_observation, may_write};
+use cluster::manifest::{Manifest, STOPPED, is_observation};
+use protocol::NodeId;
 use results::coverage::Coverage;
 use results::fault_log::{FaultEvent, FaultOp};
+use results::ops::{Effect, Op};
 use results::{Overall, RunDir, RunVerdict};
 use serde::{Deserialize, Serialize};
 
@@ -44,21 +44,12 @@ pub struct Disruption {
     pub failover: bool,
 }
 
-#[derive(Deserialize)]
-struct Line {
-    r#type: String,
-    f: String,
-    time: u64,
-    error: Option<String>,
-    node: Option<String>,
-}
-
 /// The completion of an operation.
 struct End {
     ms: u64,
     is_ok: bool,
     is_write: bool,
-    node: Option<String>,
+    node: Option<NodeId>,
 }
 
 impl Disruption {
@@ -79,19 +70,7 @@ impl Disruption {
         let (injected, healed) = (times(FaultOp::Inject), times(FaultOp::Heal));
         let length = |it: &FaultEvent| healed.get(&it.id)?.checked_sub(*injected.get(&it.id)?);
         let longest_ns = faults.iter().filter(|it| it.shows_effect()).filter_map(length).max()?;
-        let lines = BufReader::new(File::open(run.history()).ok()?).lines().map_while(Result::ok);
-        let has_commands = manifest.internal.commands.is_some();
-        let ends = lines.filter_map(|it| serde_json::from_str::<Line>(&it).ok()).filter(|it| {
-            it.r#type != "invoke"
-                && (!has_commands || it.f == "during")
-                && !it.error.as_deref().is_some_and(|it| is_observation(it) || it == STOPPED)
-        });
-        let ends = Vec::from_iter(ends.map(|it| End {
-            ms: it.time / 1_000_000,
-            is_ok: it.r#type == "ok",
-            is_write: may_write(&it.f) || it.f == "txn",
-            node: it.node.filter(|_| !has_commands),
-        }));
+        let ends = completions(run, manifest);
 
         let span = manifest.times.ready? / 1_000_000..manifest.times.healed_at? / 1_000_000;
         let elections = Coverage::of(verdict).and_then(|it| it.counts.get("elections").copied());
@@ -149,6 +128,23 @@ impl Disruption {
             span(self.longest_fault_ms)
         )
     }
+}
+
+/// The completions that show whether the system served its clients.
+fn completions(run: &RunDir, manifest: &Manifest) -> Vec<End> {
+    let has_commands = manifest.internal.commands.is_some();
+    let counts = |op: &Op| {
+        (!has_commands || op.f == "during") && !is_observation(op.error()) && op.error() != STOPPED
+    };
+    let end = |op: Op| {
+        Some(End {
+            ms: op.completed? / 1_000_000,
+            is_ok: op.is_ok(),
+            is_write: op.writes && manifest.reads.effect(&op.f, &op.argument) == Effect::Write,
+            node: op.node.filter(|_| !has_commands),
+        })
+    };
+    Op::as_clients_saw(run).filter(counts).filter_map(end).collect()
 }
 
 /// Finds total outages and failovers. `span` is the time from the start of the workload to the last heal.
@@ -218,6 +214,21 @@ mod tests {
         }
     }
 
+    #[test]
+    fn neither_a_fault_nor_a_late_reply_is_a_completion() {
+        let temp = tempfile::tempdir().unwrap();
+        let run = RunDir::create(temp.path(), 0, || 1).unwrap();
+        let events =
+            [("0", "invoke"), (r#""nemesis""#, "info"), ("0", "info"), (r#""late-0""#, "ok")];
+        let events = events.map(|(process, kind)| {
+            format!(r#"{{"time":1,"process":{process},"type":"{kind}","f":"write"}}"#) + "\n"
+        });
+        std::fs::write(run.history(), events.concat()).unwrap();
+
+        let ends = completions(&run, &cluster::testing::manifest());
+        assert_eq!(Vec::from_iter(ends.iter().map(|it| it.is_ok)), [false]);
+    }
+
     /// Each character is a period, with the node that acknowledged a write. `x` is a failure at node 1.
     fn ends(periods: &str, step_ms: u64) -> Vec<End> {
         let all = (0..).zip(periods.chars()).filter(|it| it.1 != '.');
@@ -225,7 +236,7 @@ mod tests {
             ms: at * step_ms,
             is_ok: it != 'x',
             is_write: true,
-            node: Some(it.to_string().replace('x', "1")),
+            node: Some(NodeId::new(it.to_string().replace('x', "1"))),
         })
         .collect()
     }

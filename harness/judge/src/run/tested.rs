@@ -8,9 +8,10 @@
 
 use std::collections::BTreeSet;
 
-use cluster::manifest::{BlindSpot, Manifest, REJECTIONS, Service, may_write};
+use cluster::manifest::{BlindSpot, Manifest, REJECTIONS, Service};
 use cluster::words::plural;
 use results::fault_group::Group;
+use results::ops::Effect;
 use results::scenario::Mode;
 use results::vacuity::{self, Activity as Counts};
 use results::{Check, CheckVerdict, FaultCount, FaultEvent};
@@ -265,7 +266,7 @@ impl Records<'_> {
 
         // Test commands may record a history of their own.
         let service = self.service();
-        if have_all_writes_failed(service) {
+        if have_all_writes_failed(self.manifest) {
             reasons.push("no write in the commands' history succeeded".to_owned());
         }
         for kind in &self.activity.kinds {
@@ -289,8 +290,9 @@ impl Records<'_> {
 
         for (at, part) in parts::of(self.manifest).iter().enumerate() {
             let kinds = self.activity.kinds.iter();
-            let mut writes =
-                kinds.filter(|kind| kind.part == at && may_write(&kind.name)).peekable();
+            let mut writes = kinds
+                .filter(|kind| kind.part == at && is_write(self.manifest, &kind.name))
+                .peekable();
             let has_tried = writes.peek().is_some();
             if has_tried && writes.all(|kind| kind.before_heal.ok + kind.after_heal.ok == 0) {
                 return Some(part.workload.clone());
@@ -342,10 +344,16 @@ impl Records<'_> {
     }
 }
 
+/// Whether a success of this kind shows that the system accepts writes.
+fn is_write(manifest: &Manifest, kind: &str) -> bool {
+    manifest.reads.effect_of_kind(kind) == Effect::Write
+}
+
 /// Whether the history of the test commands has writes, none of which succeeded.
-fn have_all_writes_failed(service: &Service) -> bool {
+fn have_all_writes_failed(manifest: &Manifest) -> bool {
     let (mut ok, mut failed) = (0, 0);
-    for (_, periods) in service.history.iter().filter(|(name, _)| may_write(name)) {
+    let kinds = manifest.internal.service.history.iter();
+    for (_, periods) in kinds.filter(|(name, _)| is_write(manifest, name)) {
         for outcomes in [periods.before_heal, periods.after_heal] {
             ok += outcomes.ok;
             failed += outcomes.observed + outcomes.failed;

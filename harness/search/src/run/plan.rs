@@ -136,6 +136,7 @@ impl Prepared {
             rate: scenario.rate,
             op_timeout: scenario.op_timeout.0,
             script: self.operations.clone(),
+            reads: self.workloads.reads(),
             min_ok: scenario.min_ok,
             has_command_lines: system.has_tool() || system.api.is_some(),
             sql: system.sql().map(|_| SqlPlan {

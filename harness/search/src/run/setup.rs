@@ -176,6 +176,7 @@ impl Prepared {
 
         let mut manifest = Manifest::new(RunManifest {
             started_at_unix_ns: epoch_ns,
+            reads: self.workloads.reads(),
             traces,
             nodes: nodes.to_vec(),
             subnet,

@@ -17,6 +17,7 @@ use cluster::system::{Promises, Reads, System, api};
 use judge::{CheckerChoice, Init, Part, WRITE_VERIFY, history_part, note_answer};
 use protocol::NodeId;
 use results::manifest::WorkloadModel;
+use results::ops;
 use results::script::ScriptedOp;
 use results::spelling;
 use results::{RunDir, Settings, Span};
@@ -73,6 +74,14 @@ impl Chosen {
 
     fn verifies_writes(&self) -> bool {
         self.entry().is_some_and(|entry| entry.description.model == WRITE_VERIFY)
+    }
+
+    fn reads(&self) -> ops::Reads {
+        match self {
+            Chosen::Known(entry) => entry.reads.iter().copied().collect(),
+            Chosen::Own(own) => own.reads.clone(),
+            Chosen::Commands | Chosen::Api(_) => ops::Reads::default(),
+        }
     }
 
     fn entry(&self) -> Option<&'static Entry> {
@@ -360,6 +369,11 @@ impl Workloads {
         if is_needed { time_limit.saturating_mul(3) } else { Duration::ZERO }
     }
 
+    /// The operations that the workloads declare as reads.
+    pub fn reads(&self) -> ops::Reads {
+        self.all.iter().flat_map(Chosen::reads).collect()
+    }
+
     /// The model and parameters by which each workload's history is judged.
     pub fn parts(&self, behaviours: &Generators, recovery_limit: Duration) -> Vec<Part> {
         let part = |((name, judged_by), chosen): ((&str, ModelRef), &Chosen)| {
@@ -510,6 +524,19 @@ mod tests {
              durable = true\nretry_safe = true\npeer_delivery = \"lossy\"\n"
         );
         System::parse(&text, "test").unwrap()
+    }
+
+    #[test]
+    fn a_run_has_the_reads_that_its_workloads_declare() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("own.toml");
+        let text = "name = 'own'\ngenerator = ['g']\nmodel = 'set'\nreads = ['peek']\n";
+        std::fs::write(&path, text).unwrap();
+
+        let workload = format!("watch,{}", path.display());
+        let scenario = Settings { workload, ..Settings::default() };
+        let workloads = Workloads::new(&scenario, &system("")).unwrap();
+        assert_eq!(workloads.reads(), ops::Reads::from_iter(["peek", "watch"]));
     }
 
     fn parts(workload: &str, promises: &str) -> Result<Vec<Part>, String> {

@@ -1,7 +1,7 @@
 //! Measures a partition's effects from the files of its run: the history, and the events `propose`,
 //! `decide`, `revert` and `reorg`.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use anyhow::{Context as _, ensure};
@@ -10,14 +10,10 @@ use cluster::manifest::Manifest;
 use protocol::NodeId;
 use results::fault_log::LinkShape;
 use results::fault_log::read_fault_log;
-use results::json_log::read_json_log;
 use results::manifest::RunOutcome;
+use results::ops::{Effect, Op, Reads};
 use results::{FaultOp, RunDir, trace_file};
-use serde::{Deserialize, Serialize};
-use serde_json::Value as Json;
-
-/// The operations that change state.
-const WRITES: [&str; 8] = ["write", "put", "cas", "append", "add", "enqueue", "send", "mine"];
+use serde::Serialize;
 
 /// Progress in the first tenth of the partition is ignored: messages sent before it may have caused
 /// it.
@@ -58,17 +54,6 @@ pub struct Traced {
     pub discarded: usize,
 }
 
-/// A line of the history.
-#[derive(Deserialize)]
-struct Record {
-    time: u64,
-    process: Json,
-    #[serde(rename = "type")]
-    kind: String,
-    f: String,
-    node: Option<NodeId>,
-}
-
 pub fn run(run: &RunDir) -> anyhow::Result<Measured> {
     let manifest = Manifest::read(&run.manifest())?;
     ensure!(manifest.outcome == RunOutcome::Completed, "the run did not complete");
@@ -81,7 +66,7 @@ pub fn run(run: &RunDir) -> anyhow::Result<Measured> {
         anyhow::bail!("the partition has no sides")
     };
 
-    let history = read_json_log::<Record>(&run.history(), "an operation")?.records;
+    let history = Vec::from_iter(Op::as_clients_saw(run));
     let traces = trace_file::family_of(&manifest)
         .map(|family| trace_file::read_family(run, &manifest, family, &|| false))
         .transpose()?
@@ -90,7 +75,7 @@ pub fn run(run: &RunDir) -> anyhow::Result<Measured> {
     let malformed = |why: Malformed| anyhow::anyhow!(why.0);
     let side = |mut nodes: Vec<NodeId>| {
         nodes.sort_by_key(|node| manifest.nodes.iter().position(|it| it == node));
-        let writes = writes(&history, &nodes, &settled(&during));
+        let writes = writes(&history, &manifest.reads, &nodes, &settled(&during));
         let traced = traces.as_ref().map(|it| traced(it, &nodes, &during)).transpose()?;
         let goes_on = writes > 0 || traced.as_ref().is_some_and(|it| it.slots > 0);
         Ok(Side { nodes, goes_on, writes, traced })
@@ -112,19 +97,11 @@ fn time(event: &Event) -> u64 {
     event.head.t_ns.max(0) as u64
 }
 
-fn writes(history: &[Record], side: &[NodeId], period: &Range<u64>) -> u64 {
-    let (mut invoked, mut count) = (HashMap::new(), 0);
-    for record in history.iter().filter(|it| WRITES.contains(&it.f.as_str())) {
-        if record.kind == "invoke" {
-            invoked.insert(record.process.as_u64(), record);
-        } else if let Some(invoke) = invoked.remove(&record.process.as_u64()) {
-            let node = record.node.as_ref().or(invoke.node.as_ref());
-            let is_inside = period.contains(&invoke.time) && period.contains(&record.time);
-            let is_here = node.is_some_and(|node| side.contains(node));
-            count += u64::from(record.kind == "ok" && is_inside && is_here);
-        }
-    }
-    count
+fn writes(history: &[Op], reads: &Reads, side: &[NodeId], period: &Range<u64>) -> u64 {
+    let is_write = |op: &&Op| op.is_ok() && reads.effect(&op.f, &op.argument) == Effect::Write;
+    let is_inside = |op: &&Op| period.contains(&op.invoked) && period.contains(&op.end());
+    let is_here = |op: &&Op| op.node.as_ref().is_some_and(|node| side.contains(node));
+    history.iter().filter(is_write).filter(is_inside).filter(is_here).count() as u64
 }
 
 fn traced(traces: &Traces, side: &[NodeId], during: &Range<u64>) -> Result<Traced, Malformed> {
@@ -195,6 +172,8 @@ mod tests {
     use protocol::trace::{Head, TRACE_FORMAT};
     use serde_json::json;
 
+    use results::ops::Outcome;
+
     use super::*;
 
     /// Events of n1 and n2 as node, time, name, slot or depth, and value.
@@ -237,12 +216,16 @@ mod tests {
     #[test]
     fn a_write_counts_where_it_was_acknowledged_within_the_period() {
         let write = |invoked: u64, completed: u64, kind: &str, f: &str, node: &str| {
-            let record = |time, kind: &str, node: &str| {
-                let (kind, f, node) = (kind.to_owned(), f.to_owned(), Some(node.into()));
-                Record { time, process: 0.into(), kind, f, node }
+            let op = Op {
+                f: f.to_owned(),
+                invoked,
+                completed: Some(completed),
+                first_node: Some("n2".into()),
+                node: Some(node.into()),
+                outcome: if kind == "ok" { Outcome::Ok(1.into()) } else { Outcome::default() },
+                ..Op::default()
             };
-            let history = [record(invoked, "invoke", "n2"), record(completed, kind, node)];
-            writes(&history, &["n1".into()], &(100..200))
+            writes(&[op], &Reads::default(), &["n1".into()], &(100..200))
         };
         assert_eq!(write(110, 120, "ok", "write", "n1"), 1);
         assert_eq!(write(110, 120, "ok", "write", "n2"), 0);

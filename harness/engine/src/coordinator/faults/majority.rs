@@ -10,7 +10,6 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use cluster::manifest::{may_write, operation_kind};
 use cluster::nemesis::impact::Impact;
 use cluster::nemesis::{Plan, Skip};
 use protocol::NodeId;
@@ -48,9 +47,8 @@ pub struct Rejoining {
 }
 
 impl Rejoining {
-    pub fn completed(&mut self, operation: &Complete, invoked_at: Nanos) {
-        let Complete { f, key, value, outcome: Outcome::Ok(result), node: Some(node), .. } =
-            operation
+    pub fn completed(&mut self, operation: &Complete, is_write: bool, invoked_at: Nanos) {
+        let Complete { key, value, outcome: Outcome::Ok(result), node: Some(node), .. } = operation
         else {
             return;
         };
@@ -60,7 +58,7 @@ impl Rejoining {
         };
         raise(&mut self.served, invoked_at);
 
-        if may_write(operation_kind(f, value)) {
+        if is_write {
             self.writes.truncate(WRITES_KEPT - 1);
             self.writes.push_front((key.clone(), value.clone(), invoked_at));
             return raise(&mut self.knows, invoked_at);

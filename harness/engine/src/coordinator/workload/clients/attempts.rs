@@ -10,10 +10,11 @@
 //!
 //! Invariant: an operation completes as `fail` only if none of its attempts can have taken effect.
 
-use cluster::manifest::{Response, is_observation, may_write, operation_kind};
+use cluster::manifest::{Response, is_observation};
 use protocol::NodeId;
 use protocol::any::AnyReply;
 use protocol::message::Reply;
+use results::ops::Effect;
 use workloads::generator::Generators;
 use workloads::{Operation, Outcome, ReplyOutcome};
 
@@ -183,9 +184,14 @@ impl Clients {
 
         // A script cannot ask a node again.
         if !self.source.is_scripted() {
-            let is_write = may_write(operation_kind(current.operation.f, &current.operation.value));
+            let is_write = self.is_write(current.operation.f, &current.operation.value);
             self.answers.refusals.record(node, is_write, response);
         }
+    }
+
+    /// Whether a node that serves this operation accepts writes.
+    pub fn is_write(&self, f: &str, argument: &serde_json::Value) -> bool {
+        self.plan.reads.effect(f, argument) == Effect::Write
     }
 
     /// The node to which the operation or its client is pinned, if any.
