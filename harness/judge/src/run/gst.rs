@@ -1,23 +1,21 @@
 //! Measures progress before and after each global stabilisation time (GST), the heal of an
 //! `adversary` fault. The results are statistics, and affect no verdict.
 
-use std::collections::{BTreeMap, HashMap};
-use std::fs::File;
-use std::io::{BufRead as _, BufReader};
+use std::collections::BTreeMap;
 
 use cluster::nemesis::kinds::adversary::KIND;
 use results::fault_log::{FaultEvidence, LinkEffect};
 use results::gst::{Period, STAT};
+use results::ops::Op;
 use results::{FaultEvent, FaultOp, RunDir};
 use serde_json::{Value as Json, json};
 
-use super::progress::availability::Line;
+use super::progress::availability::is_served;
 
 /// The entry for `stats`, if the adversary held any message.
 pub fn stats(run: &RunDir, faults: &[FaultEvent]) -> Option<(String, Json)> {
     let mut periods = Some(periods(faults)).filter(|it| !it.is_empty())?;
-    let lines = BufReader::new(File::open(run.history()).ok()?).split(b'\n').map_while(Result::ok);
-    measure(&mut periods, lines.filter_map(|line| serde_json::from_slice(&line).ok()));
+    measure(&mut periods, Op::as_clients_saw(run));
     Some((STAT.to_owned(), json!(periods)))
 }
 
@@ -57,24 +55,22 @@ fn periods(faults: &[FaultEvent]) -> Vec<Period> {
     periods
 }
 
-fn measure(periods: &mut [Period], history: impl Iterator<Item = Line>) {
-    let (mut pending, mut next) = (HashMap::new(), 0);
-    for line in history {
-        if line.r#type == "invoke" {
-            pending.insert(line.process, line.time);
-        } else if let Some(invoked) = pending.remove(&line.process).filter(|_| line.is_served()) {
-            while let Some(period) = periods.get_mut(next).filter(|it| it.gst_ns <= line.time) {
-                period.delay_ns = Some(line.time - period.gst_ns);
-                next += 1;
-            }
-            let Some(period) = periods.get_mut(next) else { return };
-            period.operations_before += u64::from(invoked >= period.from_ns);
+fn measure(periods: &mut [Period], history: impl Iterator<Item = Op>) {
+    let mut next = 0;
+    for op in history.filter(is_served) {
+        while let Some(period) = periods.get_mut(next).filter(|it| it.gst_ns <= op.end()) {
+            period.delay_ns = Some(op.end() - period.gst_ns);
+            next += 1;
         }
+        let Some(period) = periods.get_mut(next) else { return };
+        period.operations_before += u64::from(op.invoked >= period.from_ns);
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use results::ops::Outcome;
+
     use super::*;
 
     #[test]
@@ -97,14 +93,21 @@ mod tests {
             evidence: json!({ "messages_held": 2 }),
             ..FaultEvent::new(id, time, op, KIND.name)
         }));
-        let history =
-            [(9, 11, "ok"), (12, 25, "ok"), (26, 27, "info"), (28, 32, "fail"), (33, 37, "ok")]
-                .into_iter()
-                .flat_map(|(invoked, completed, end)| [(invoked, "invoke"), (completed, end)])
-                .map(
-                    |(time, kind)| json!({ "time": time, "process": 0, "type": kind, "f": "read" }),
-                );
-        measure(&mut periods, history.map(|line| serde_json::from_value(line).unwrap()));
+        let ok = || Outcome::Ok(Json::Null);
+        let history = [
+            (9, 11, ok()),
+            (12, 25, ok()),
+            (26, 27, Outcome::default()),
+            (28, 32, Outcome::Failed(String::new())),
+            (33, 37, ok()),
+        ];
+        let op = |(invoked, end, outcome)| Op {
+            invoked,
+            completed: Some(end),
+            outcome,
+            ..Op::default()
+        };
+        measure(&mut periods, history.into_iter().map(op));
         let found =
             periods.iter().map(|it| (it.from_ns, it.gst_ns, it.operations_before, it.delay_ns));
         assert_eq!(Vec::from_iter(found), [(10, 30, 1, Some(7)), (50, 60, 0, None)]);

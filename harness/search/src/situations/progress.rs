@@ -53,8 +53,11 @@ impl<'a> Fault<'a> {
 
     /// The times at which writes succeeded during it. A leader may serve reads while it refuses those.
     fn writes(&self, record: &Record) -> Vec<i64> {
-        let writes = record.history.iter().filter(|it| it.phase == "ok" && it.f != "read");
-        writes.map(|write| write.time).filter(|time| self.period.contains(time)).collect()
+        let writes = record.history.iter().filter(|it| it.is_ok() && it.writes);
+        writes
+            .map(|write| write.end().cast_signed())
+            .filter(|time| self.period.contains(time))
+            .collect()
     }
 
     fn describe_progress(&self, record: &Record) -> String {
@@ -135,8 +138,8 @@ pub fn stable_leader(record: &Record) -> Reached {
 
     // A request that precedes the first write may have found no leader.
     let settled = writes[0] + record.op_timeout_ns as i64;
-    if let Some(operation) = record.unanswered().find(|it| it.time > settled) {
-        let evidence = format!("a {} got no reply, although the leader was stable", operation.f);
+    if let Some(timeout) = record.unanswered().find(|it| it.time > settled) {
+        let evidence = format!("a {} got no reply, although the leader was stable", timeout.op.f);
         return stalled_if_promised(record.promises.replies, "replies", &evidence);
     }
     reached(format!(

@@ -15,7 +15,7 @@ use results::fault_group::Group;
 use results::link::Link;
 use results::{FaultEvent, FaultOp};
 
-use super::record::{Operation, Period, Record, View, conflict, replay};
+use super::record::{Period, Record, View, conflict, replay};
 use super::script::{ALL, EXPECTATIONS, LATENCY, Node};
 
 /// A node that installs one snapshot `LOOP_INSTALLS` times, spread over `LOOP_NS`, is livelocked:
@@ -249,18 +249,14 @@ pub(crate) fn leader_restart(record: &Record) -> Reached {
 }
 
 pub(crate) fn deposed_read(record: &Record) -> Reached {
-    let operations = |phase: &'static str, f: &'static str| {
-        record.history.iter().filter(move |it| it.phase == phase && it.f == f)
-    };
-    for read in operations("invoke", "read") {
+    for read in record.history.iter().filter(|it| it.f == "read") {
+        let (node, asked) = (&read.first_node, read.invoked.cast_signed());
         let is_asked =
-            |old: &&Head| read.node.as_ref() == Some(&old.node) && record.leads_at(old, read.time);
+            |old: &&Head| node.as_ref() == Some(&old.node) && record.leads_at(old, asked);
         let Some(old) = record.leaders().find(is_asked) else { continue };
         let has_written = |new: &&Head| {
             new.term > old.term
-                && operations("ok", "write").any(|write| {
-                    write.node != read.node && (new.t_ns..read.time).contains(&write.time)
-                })
+                && record.served("write", &(new.t_ns..=asked - 1)).any(|it| it.op.node != *node)
         };
         if let Some(new) = record.leaders().find(has_written) {
             return reached(format!(
@@ -650,7 +646,7 @@ pub(crate) fn snapshot_serves(record: &Record) -> Reached {
     let period = record.mark(0)?;
     let index = installed(record, &record.period(EXPECTATIONS).ok_or("the script was cut short")?)?;
     let serves = record.leading(5, *period.start()).is_some()
-        && record.served("read", &period).any(|it| it.node.as_ref() == Some(record.id(5)));
+        && record.served("read", &period).any(|it| it.op.node.as_ref() == Some(record.id(5)));
     require(serves, "the node served no read as the leader")?;
     reached(format!(
         "{} served a read from the snapshot that it had installed at index {index}",
@@ -660,15 +656,18 @@ pub(crate) fn snapshot_serves(record: &Record) -> Reached {
 
 pub fn first_read(record: &Record) -> Reached {
     let period = record.mark(0)?;
-    let is_read = |it: &&Operation| it.phase == "invoke" && it.f == "read";
-    let asked = record.history.iter().find(is_read).ok_or("no read was sent")?.time;
+    let reads = record.history.iter().filter(|it| it.f == "read");
+    let invoked = reads.map(|it| it.invoked).min().ok_or("no read was sent")?;
+    let asked = invoked.cast_signed();
     let Head { node, term, .. } = record.leading(2, asked).ok_or("no new leader got the read")?;
     let (known, committed) = (record.at(2, asked).commit, record.at(1, asked).commit);
     require(known < committed, "the new leader already knew of the last commit")?;
 
     // A read may miss a write whose outcome is unknown.
-    let last_write = record.history.iter().rfind(|it| it.f == "write" && it.time < asked);
-    require(last_write.is_some_and(|it| it.phase == "ok"), "the last write was not acknowledged")?;
+    let writes = record.history.iter().filter(|it| it.f == "write" && it.invoked < invoked);
+    let last_write = writes.max_by_key(|it| it.line);
+    let is_acknowledged = last_write.is_some_and(|it| it.is_ok() && it.end() < invoked);
+    require(is_acknowledged, "the last write was not acknowledged")?;
 
     let what = format!(
         "{node} got a read in term {term} while it knew of {known} of {committed} committed entries"
@@ -679,7 +678,7 @@ pub fn first_read(record: &Record) -> Reached {
 
     // A client must retry anyway, so Raft itself promises no answer.
     let is_stable = record.leading(2, *period.end()).is_some_and(|it| it.term == *term);
-    if is_stable && record.unanswered().any(|it| it.time > asked && it.f == "read") {
+    if is_stable && record.unanswered().any(|it| it.time > asked && it.op.f == "read") {
         let evidence = format!("{what}, and never answered it");
         return stalled_if_promised(record.promises.replies, "replies", &evidence);
     }

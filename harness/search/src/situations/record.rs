@@ -11,27 +11,26 @@ use protocol::NodeId;
 use protocol::trace::{Entry, Head, Leader, TraceEvent, TraceKind};
 use results::fault_group::Group;
 use results::fault_log::read_fault_log;
-use results::json_log::read_json_log;
 use results::observers::Observed;
+use results::ops::Op;
 use results::trace_file::{read_traces, shown_group};
 use results::{FaultEvent, FaultOp, RunDir};
-use serde::Deserialize;
 
 use super::script::{MARKS, Node};
 
 /// The term of each entry by index, including the entries that the node has compacted.
 pub type Log = BTreeMap<u64, u64>;
 
-/// A line of the history.
-#[derive(Deserialize)]
-pub struct Operation {
+/// The success or timeout of an operation, at a time that compares with those of traces.
+pub struct Ending<'a> {
     pub time: i64,
-    #[serde(rename = "type")]
-    pub phase: String,
-    pub f: String,
-    pub node: Option<NodeId>,
-    #[serde(default)]
-    pub error: serde_json::Value,
+    pub op: &'a Op,
+}
+
+impl Ending<'_> {
+    fn of(op: &Op, time: u64) -> Ending<'_> {
+        Ending { time: time.cast_signed(), op }
+    }
 }
 
 /// The promises that hold with the options of a run.
@@ -73,7 +72,8 @@ pub struct Record {
     /// The trace events. The events of each node are in order.
     pub events: Vec<TraceEvent>,
     pub faults: Vec<FaultEvent>,
-    pub history: Vec<Operation>,
+    /// In the order of their completions.
+    pub history: Vec<Op>,
     /// Whether the option `pre_vote` is on.
     pub has_pre_vote_option: bool,
     pub promises: Promised,
@@ -118,7 +118,7 @@ impl Record {
             group,
             events,
             faults: read_fault_log(&run.faults())?.records,
-            history: read_json_log(&run.history(), "operation")?.records,
+            history: Op::all(run).collect(),
             has_pre_vote_option: options.get("pre_vote").is_some_and(|it| *it == true || *it == 1),
             promises: Promised {
                 partial_partitions: promises.serves_in_partial_partitions(options),
@@ -198,20 +198,23 @@ impl Record {
         self.votes().find(|it| it.0.node == *self.id(voter) && it.0.term == term).map(|it| it.1)
     }
 
-    /// The operations of a kind that succeeded in a period.
+    /// The successes of a kind of operation in a period.
     pub fn served<'a>(
         &'a self,
         f: &'a str,
         period: &'a Period,
-    ) -> impl Iterator<Item = &'a Operation> {
-        self.history
-            .iter()
-            .filter(move |it| it.phase == "ok" && it.f == f && period.contains(&it.time))
+    ) -> impl Iterator<Item = Ending<'a>> {
+        let successes = self.history.iter().filter(move |op| op.is_ok() && op.f == f);
+        successes.map(|op| Ending::of(op, op.end())).filter(|it| period.contains(&it.time))
     }
 
-    /// The operations whose clients timed out.
-    pub fn unanswered(&self) -> impl Iterator<Item = &Operation> {
-        self.history.iter().filter(|it| it.error == "timeout")
+    /// The timeouts of clients, even if a late reply followed.
+    pub fn unanswered(&self) -> impl Iterator<Item = Ending<'_>> {
+        self.history.iter().filter_map(|op| {
+            let (time, error) =
+                op.timeout.as_ref().map_or((op.end(), op.error()), |it| (it.time, &it.error));
+            (error == "timeout").then(|| Ending::of(op, time))
+        })
     }
 
     /// The elections that were won.

@@ -5,11 +5,11 @@
 //! flow between two short slices, at its sender and its receiver. Times are in microseconds.
 
 use std::collections::{BTreeMap, HashMap};
-use std::fs::File;
-use std::io::{self, BufRead, BufReader, Write};
+use std::io::{self, Write};
 
 use cluster::manifest::Manifest;
 use results::message_log::{Fate, MessageRecord};
+use results::ops::Op;
 use results::{FaultOp, RunDir, compressed, trace_file};
 use serde_json::{Value as Json, json};
 
@@ -114,35 +114,37 @@ fn write_faults(trace: &mut Trace<'_>, run: &RunDir, pid: usize, end: u64) -> io
 /// Each operation is a slice in the row of its client.
 fn write_operations(trace: &mut Trace<'_>, run: &RunDir, pid: usize, end: u64) -> io::Result<()> {
     let mut rows: HashMap<String, u32> = HashMap::new();
-    let mut open: HashMap<i64, (u32, String, u64)> = HashMap::new();
-    let mut file = BufReader::new(File::open(run.history())?);
-    let mut line = Vec::new();
-    while file.read_until(b'\n', &mut line)? > 0 {
-        let event: Json = serde_json::from_slice(&line).unwrap_or_default();
-        line.clear();
-        let Some(process) = event["process"].as_i64() else { continue };
-        let time = event["time"].as_u64().unwrap_or(0);
-        if event["type"] == "invoke" {
-            let client =
-                event["client"].as_str().map_or_else(|| process.to_string(), str::to_owned);
-            let next = rows.len() as u32 + 1;
-            let row = *rows.entry(client.clone()).or_insert(next);
-            if row == next {
-                trace.event(&json!({"ph": "M", "pid": pid, "tid": row, "name": "thread_name", "args": {"name": client}}))?;
-            }
-            let name = match event["key"].as_str() {
-                Some(key) => format!("{} {key}", event["f"].as_str().unwrap_or_default()),
-                None => event["f"].as_str().unwrap_or_default().to_owned(),
-            };
-            open.insert(process, (row, name, time));
-        } else if let Some((row, name, began)) = open.remove(&process) {
-            let args = json!({"outcome": event["type"], "value": event["value"], "node": event["node"], "error": event["error"]});
-            trace.slice((pid, row), &name, us(began), us(time.saturating_sub(began)), &args)?;
+    for op in Op::all(run) {
+        let client = if op.client.is_empty() { op.process.to_string() } else { op.client.clone() };
+        let next = rows.len() as u32 + 1;
+        let row = *rows.entry(client.clone()).or_insert(next);
+        if row == next {
+            trace.event(&json!({"ph": "M", "pid": pid, "tid": row, "name": "thread_name", "args": {"name": client}}))?;
         }
-    }
-    for (row, name, began) in open.into_values() {
-        let args = json!({"outcome": "never ended"});
-        trace.slice((pid, row), &name, us(began), us(end.saturating_sub(began)), &args)?;
+
+        let name = op.key.as_str().map_or_else(|| op.f.clone(), |key| format!("{} {key}", op.f));
+        let value = if op.is_ok() { op.value() } else { &op.argument };
+        let error = Some(op.error()).filter(|it| !it.is_empty());
+        let mut args = match op.completed {
+            Some(_) => {
+                json!({"outcome": op.outcome.name(), "value": value, "node": op.node, "error": error})
+            }
+            None => json!({"outcome": "never ended"}),
+        };
+
+        // A client moves on at its timeout, and the slices of one row must not overlap.
+        let mut until = op.completed.unwrap_or(end);
+        if let Some(timeout) = &op.timeout {
+            args["late_reply_ts"] = json!(us(until));
+            until = timeout.time;
+        }
+        trace.slice(
+            (pid, row),
+            &name,
+            us(op.invoked),
+            us(until.saturating_sub(op.invoked)),
+            &args,
+        )?;
     }
     Ok(())
 }

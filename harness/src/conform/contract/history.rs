@@ -6,9 +6,8 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::Result;
+use results::ops::{Op, Outcome};
 use results::{CheckVerdict, FaultEvent, FaultOp};
-use serde::Deserialize;
 use serde_json::Value as Json;
 
 use super::ledger::stored;
@@ -22,74 +21,45 @@ const ORDERED_NS: u64 = 50_000_000;
 /// A request that takes this long was blocked.
 const BLOCKED_NS: u64 = 400_000_000;
 
-/// A completed operation.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Op {
-    process: Json,
-    #[serde(rename = "type")]
-    outcome: String,
-    f: String,
-    key: Json,
-    value: Json,
-    error: String,
-    node: String,
-    time: u64,
-    invoked: u64,
-    msg_ids: Vec<u64>,
+fn is_read(op: &Op) -> bool {
+    op.f == "read" && op.is_ok()
 }
 
-impl Op {
-    fn is_read(&self) -> bool {
-        self.f == "read" && self.outcome == "ok"
-    }
+fn shows(op: &Op, value: u64) -> bool {
+    let is_member = op.value().as_array().is_some_and(|set| set.contains(&value.into()));
+    is_read(op) && (*op.value() == value || is_member)
+}
 
-    fn shows(&self, value: u64) -> bool {
-        self.is_read()
-            && (self.value == value
-                || self.value.as_array().is_some_and(|set| set.contains(&value.into())))
-    }
-
-    /// The rule that this operation breaks, if any, given that a write of `value` was acknowledged
-    /// before the operation began.
-    fn misses(&self, value: u64) -> Option<Rule> {
-        let is_last = value % 2 == 1;
-        match self.error.as_str() {
-            "key-does-not-exist" if self.f == "cas" => Some(Rule::Observations),
-            "precondition-failed" if is_last && self.value[0] == value => Some(Rule::Observations),
-            _ if self.is_read() && self.value.is_null() => Some(Rule::Observations),
-            _ if self.is_read() && self.value.as_u64()? < value => Some(Rule::ReadWrite),
-            _ => None,
-        }
-    }
-
-    fn text(&self) -> String {
-        let Op { f, key, value, node, error, .. } = self;
-        let what = match self.outcome.as_str() {
-            "ok" if self.is_read() && value.is_null() => "found no key".into(),
-            "ok" if self.is_read() && value.is_array() => "returned it".into(),
-            "ok" if self.is_read() => format!("returned {value}"),
-            "ok" => format!("with {value} was acknowledged"),
-            _ => format!("with {value} failed ({error})"),
-        };
-        format!("at {:.3} s, `{f}` of key {key} on {node} {what}", self.time as f64 / 1e9)
+/// The rule that an operation breaks, if any, given that a write of `value` was acknowledged
+/// before the operation began.
+fn misses(op: &Op, value: u64) -> Option<Rule> {
+    let is_last = value % 2 == 1;
+    match op.error() {
+        "key-does-not-exist" if op.f == "cas" => Some(Rule::Observations),
+        "precondition-failed" if is_last && op.argument[0] == value => Some(Rule::Observations),
+        _ if is_read(op) && op.value().is_null() => Some(Rule::Observations),
+        _ if is_read(op) && op.value().as_u64()? < value => Some(Rule::ReadWrite),
+        _ => None,
     }
 }
 
-pub fn check(
-    subject: &Subject,
-    run: &Run,
-    faults: &[FaultEvent],
-    found: &mut Findings,
-) -> Result<()> {
-    let (mut ops, mut invoked) = (Vec::new(), BTreeMap::new());
-    for line in std::fs::read_to_string(run.dir.history())?.lines() {
-        let op: Op = serde_json::from_str(line)?;
-        let previous = invoked.insert(op.process.to_string(), op.time);
-        if let Some(invoked) = previous.filter(|_| op.outcome != "invoke") {
-            ops.push(Op { invoked, ..op });
+fn text(op: &Op) -> String {
+    let Op { f, key, argument, .. } = op;
+    let what = match &op.outcome {
+        Outcome::Ok(Json::Null) if is_read(op) => "found no key".into(),
+        Outcome::Ok(Json::Array(_)) if is_read(op) => "returned it".into(),
+        Outcome::Ok(value) if is_read(op) => format!("returned {value}"),
+        Outcome::Ok(_) => format!("with {argument} was acknowledged"),
+        Outcome::Failed(error) | Outcome::Unknown(error) => {
+            format!("with {argument} failed ({error})")
         }
-    }
+    };
+    let node = op.node.as_ref().map_or("", |it| it.as_str());
+    format!("at {:.3} s, `{f}` of key {key} on {node} {what}", op.end() as f64 / 1e9)
+}
+
+pub fn check(subject: &Subject, run: &Run, faults: &[FaultEvent], found: &mut Findings) {
+    let ops = Vec::from_iter(Op::as_clients_saw(&run.dir).filter(|it| it.completed.is_some()));
 
     if subject.applies(Rule::Concurrent) && took_effect(faults, "pause") {
         concurrency(&ops, run.manifest.scenario.op_timeout.0.as_nanos() as u64, found);
@@ -119,18 +89,17 @@ pub fn check(
             _ => found.add(Rule::Durable, Status::NotReached, &check.reason),
         }
     }
-    Ok(())
 }
 
 /// Checks that no read of this key returns the value of a failed write.
 fn definite(ops: &[&Op], found: &mut Findings) {
-    for write in ops.iter().filter(|it| it.outcome != "ok") {
-        let Some(value) = stored(&write.f, &write.value) else { continue };
-        match ops.iter().find(|it| it.shows(value)) {
-            Some(read) if write.outcome == "fail" => {
-                found.fail(Rule::Definite, format!("{}; {}", write.text(), read.text()))
+    for write in ops.iter().filter(|it| !it.is_ok()) {
+        let Some(value) = stored(&write.f, &write.argument) else { continue };
+        match ops.iter().find(|it| shows(it, value)) {
+            Some(read) if write.has_failed() => {
+                found.fail(Rule::Definite, format!("{}; {}", text(write), text(read)))
             }
-            _ if ops.iter().any(|it| it.is_read() && it.invoked > write.time) => {
+            _ if ops.iter().any(|it| is_read(it) && it.invoked > write.end()) => {
                 found.pass(Rule::Definite)
             }
             _ => {}
@@ -140,21 +109,21 @@ fn definite(ops: &[&Op], found: &mut Findings) {
 
 /// Checks that every operation on this key observes the writes acknowledged before it began.
 fn acknowledged(ops: &[&Op], kill: Option<u64>, found: &mut Findings) {
-    for write in ops.iter().filter(|it| it.outcome == "ok") {
-        let Some(value) = stored(&write.f, &write.value) else { continue };
+    for write in ops.iter().filter(|it| it.is_ok()) {
+        let Some(value) = stored(&write.f, &write.argument) else { continue };
         let spans_kill =
-            |op: &Op| kill.is_some_and(|kill| (write.invoked..op.time).contains(&kill));
-        let later = || ops.iter().filter(|it| it.invoked > write.time);
+            |op: &Op| kill.is_some_and(|kill| (write.invoked..op.end()).contains(&kill));
+        let later = || ops.iter().filter(|it| it.invoked > write.end());
         let survived = later()
-            .any(|it| it.shows(value) && kill.is_some_and(|kill| it.invoked > kill + BLOCKED_NS));
+            .any(|it| shows(it, value) && kill.is_some_and(|kill| it.invoked > kill + BLOCKED_NS));
         for op in later() {
-            if let Some(rule) = op.misses(value) {
+            if let Some(rule) = misses(op, value) {
                 let (rule, then) = match spans_kill(op) && !survived {
                     true => (Rule::Durable, "; all nodes were killed"),
                     false => (rule, ""),
                 };
-                found.fail(rule, format!("{}{then}; {}", write.text(), op.text()));
-            } else if op.is_read() {
+                found.fail(rule, format!("{}{then}; {}", text(write), text(op)));
+            } else if is_read(op) {
                 found.pass(if spans_kill(op) && survived {
                     Rule::Durable
                 } else {
@@ -171,14 +140,15 @@ fn concurrency(ops: &[Op], timeout: u64, found: &mut Findings) {
     let (mut newest, mut was_blocked) = (0, false);
     for op in ops {
         // Ignore resent requests: they were queued twice, so their order proves nothing.
-        let is_single = op.msg_ids.len() == 1 && op.time - op.invoked < timeout;
+        let is_single = op.msg_ids.len() == 1 && op.end() - op.invoked < timeout;
         if is_single && newest > op.invoked + ORDERED_NS {
             return found.pass(Rule::Concurrent);
         }
         if is_single {
             newest = newest.max(op.invoked);
         }
-        was_blocked |= is_single && op.outcome != "info" && op.time - op.invoked > BLOCKED_NS;
+        was_blocked |=
+            is_single && (op.is_ok() || op.has_failed()) && op.end() - op.invoked > BLOCKED_NS;
     }
     if was_blocked {
         found.fail(

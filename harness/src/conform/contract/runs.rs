@@ -124,7 +124,7 @@ pub fn faults(subject: &Subject) -> Result<Findings> {
     if run.manifest.times.ready.is_some() {
         let faults = results::fault_log::read_fault_log(&run.dir.faults())?.records;
         records::under_faults(subject, &run, &faults, &mut found)?;
-        history::check(subject, &run, &faults, &mut found)?;
+        history::check(subject, &run, &faults, &mut found);
     }
     Ok(found)
 }

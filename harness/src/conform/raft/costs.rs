@@ -157,12 +157,10 @@ fn write_round_trips(suite: &Suite, Measured { record, .. }: &Measured) -> Optio
     Some((far - near) / (2.0 * ms(added.as_nanos() as i64)))
 }
 
-/// The mean latency of the writes in a period, which do not overlap.
+/// The mean latency of the writes in a period.
 fn write_ms(record: &Record, period: &Period) -> Option<f64> {
-    let writes = record.history.iter().filter(|it| it.f == "write" && period.contains(&it.time));
-    let writes = Vec::from_iter(writes);
-    let pairs = writes.windows(2).filter(|it| it[0].phase == "invoke" && it[1].phase == "ok");
-    mean(pairs.map(|it| ms(it[1].time - it[0].time)))
+    let writes = record.served("write", period).map(|it| it.op.invoked.cast_signed()..it.time);
+    mean(writes.filter(|it| period.contains(&it.start)).map(|it| ms(it.end - it.start)))
 }
 
 fn election_ms(_: &Suite, Measured { record, .. }: &Measured) -> Option<f64> {

@@ -3,16 +3,13 @@
 //! Such a run may meet `min_ok` before the crash, or after the final restart, so `vacuity` does not
 //! detect it. This matters if the crash is a known failure, because the run then passes.
 
-use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{BufRead as _, BufReader};
 use std::ops::Range;
 
 use cluster::manifest::Manifest;
 use protocol::NodeId;
 use results::fault_log::read_fault_log;
+use results::ops::Op;
 use results::{FaultOp, RunDir};
-use serde::Deserialize;
 
 /// The workload phase is divided into this many equal slices.
 const SLICES: u64 = 12;
@@ -38,8 +35,8 @@ pub fn is_cut_short(run: &RunDir) -> bool {
         let restarted = heals.clone().find(|it| *it > exit.time).unwrap_or(healed);
         Downtime { node: &exit.node, time: exit.time..restarted }
     });
-    let lost = lost_slices(ready..healed, &manifest.nodes, &Vec::from_iter(down), successes(run));
-    lost > LOST_MAX
+    let successes = Op::as_clients_saw(run).filter(Op::is_ok).map(|op| op.invoked..op.end());
+    lost_slices(ready..healed, &manifest.nodes, &Vec::from_iter(down), successes) > LOST_MAX
 }
 
 /// Counts the slices after the first crash in which no operation succeeded, or all nodes were down.
@@ -63,24 +60,6 @@ fn lost_slices(
         follows_crash && (!is_served[*at as usize] || nodes.iter().all(is_down))
     };
     (0..SLICES).filter(is_lost).count()
-}
-
-/// The times from invocation to completion of a run's successful operations.
-fn successes(run: &RunDir) -> impl Iterator<Item = Range<u64>> {
-    #[derive(Deserialize)]
-    struct Event {
-        process: i64,
-        time: u64,
-        r#type: String,
-    }
-    let lines = File::open(run.history()).into_iter().flat_map(|it| BufReader::new(it).lines());
-    let mut invoked = BTreeMap::new();
-    lines.map_while(Result::ok).filter_map(move |line| {
-        let Event { process, time, r#type } = serde_json::from_str(&line).ok()?;
-        let began = invoked.remove(&process);
-        invoked.extend((r#type == "invoke").then_some((process, time)));
-        (r#type == "ok").then_some(began?..time)
-    })
 }
 
 #[cfg(test)]

@@ -3,11 +3,9 @@
 mod outages;
 mod windows;
 
-use std::collections::{BTreeSet, HashMap};
-use std::fs::File;
-use std::io::{BufRead as _, BufReader};
+use std::collections::BTreeSet;
 
-use cluster::manifest::Manifest;
+use cluster::manifest::{Manifest, is_observation};
 use cluster::nemesis::impact::{NodeSet, members};
 use cluster::nemesis::schedule::availability::{OP_TIMEOUT_MIN, Terms};
 use cluster::nemesis::schedule::heuristics::{Heuristic, Heuristics};
@@ -15,9 +13,10 @@ use cluster::time::{Nanos, nanos};
 use cluster::words::plural;
 use protocol::NodeId;
 use results::json_log::read_json_log;
+use results::ops::Op;
 use results::scenario::{Mode, NODES_MAX};
 use results::{Check, CheckVerdict, FaultEvent, RunDir, Span};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::json;
 
 use super::wait::LATE_PERCENT_MAX;
@@ -68,7 +67,7 @@ fn judge(
     let limit = nanos(terms.outage_limit.0);
     let (mut windows, ended_by) = windows::of(faults, &manifest.nodes, terms);
     narrow(&mut windows, run, manifest, limit)?;
-    let outages = outages(run, manifest, &windows, limit)?;
+    let outages = outages(run, manifest, &windows, limit);
 
     let effective: BTreeSet<u64> =
         faults.iter().filter(|event| event.shows_effect()).map(|event| event.id).collect();
@@ -134,23 +133,9 @@ fn narrow(
     Ok(())
 }
 
-/// A client's event in the history.
-#[derive(Deserialize)]
-pub struct Line {
-    pub time: Nanos,
-    pub process: i64,
-    pub r#type: String,
-    f: String,
-    node: Option<NodeId>,
-    error: Option<String>,
-}
-
-impl Line {
-    /// Whether it completes an operation with a result.
-    pub fn is_served(&self) -> bool {
-        self.r#type == "ok"
-            || matches!(self.error.as_deref(), Some("precondition-failed" | "key-does-not-exist"))
-    }
+/// Whether an operation completed with a result.
+pub fn is_served(op: &Op) -> bool {
+    op.is_ok() || is_observation(op.error())
 }
 
 /// The worst outage of each class in each window.
@@ -159,43 +144,39 @@ fn outages(
     manifest: &Manifest,
     windows: &[Window<'_>],
     limit: Nanos,
-) -> std::io::Result<Vec<[Outage; CLASSES.len()]>> {
+) -> Vec<[Outage; CLASSES.len()]> {
     let begin = |it: &Window<'_>| CLASSES.map(|_| Progress::new(it.from, it.majority, limit));
     let mut progress: Vec<_> = windows.iter().map(begin).collect();
-    let mut pending: HashMap<i64, (Nanos, NodeSet)> = HashMap::new();
     let mut ever_served = [false; CLASSES.len()];
+    let as_set = |node: &Option<NodeId>| -> NodeSet {
+        manifest.nodes.iter().position(|id| Some(id) == node.as_ref()).map_or(0, |at| 1 << at)
+    };
 
-    for line in BufReader::new(File::open(run.history())?).split(b'\n') {
-        let Ok(line) = serde_json::from_slice::<Line>(&line?) else { continue };
-        let node = manifest.nodes.iter().position(|id| Some(id) == line.node.as_ref());
-        let last: NodeSet = node.map_or(0, |at| 1 << at);
-        if line.r#type == "invoke" {
-            pending.insert(line.process, (line.time, last));
-            continue;
-        }
-        let Some((invoked, first)) = pending.remove(&line.process) else { continue };
+    for op in Op::as_clients_saw(run) {
+        let (invoked, Some(completed)) = (op.invoked, op.completed) else { continue };
+        let (first, last) = (as_set(&op.first_node), as_set(&op.node));
 
-        let is_served = line.is_served();
+        let is_served = is_served(&op);
         // Clients retry refused requests until the operation times out. A `fail` well before the
         // timeout, such as a conflict, is neither progress nor proof of an outage.
         let is_early =
-            line.time.saturating_sub(invoked) < nanos(manifest.scenario.op_timeout.0) / 2;
-        let is_rejected = !is_served && line.r#type == "fail" && is_early;
+            completed.saturating_sub(invoked) < nanos(manifest.scenario.op_timeout.0) / 2;
+        let is_rejected = !is_served && op.has_failed() && is_early;
 
         let nodes = if is_served { last } else { first | last };
-        let at = windows.partition_point(|window| window.to < line.time);
+        let at = windows.partition_point(|window| window.to < completed);
         let counts = windows.get(at).is_some_and(|window| {
             let counts_any_node = window.is_partial || window.blocks_disk;
-            window.from <= line.time && (counts_any_node || nodes & window.majority != 0)
+            window.from <= completed && (counts_any_node || nodes & window.majority != 0)
         });
 
         for (class, (_, types)) in CLASSES.iter().enumerate() {
-            if types.is_empty() || types.contains(&line.f.as_str()) {
+            if types.is_empty() || types.contains(&op.f.as_str()) {
                 ever_served[class] |= is_served;
                 if counts && is_rejected {
                     progress[at][class].reject();
                 } else if counts {
-                    let attempt = Attempt { invoked, completed: line.time, nodes, is_served };
+                    let attempt = Attempt { invoked, completed, nodes, is_served };
                     progress[at][class].push(attempt);
                 }
             }
@@ -210,7 +191,7 @@ fn outages(
             Outage { is_proven: outage.is_proven && ever_served[class], ..outage }
         })
     };
-    Ok(windows.iter().zip(progress).map(close).collect())
+    windows.iter().zip(progress).map(close).collect()
 }
 
 /// The evidence of an outage.
