@@ -13,6 +13,7 @@ mod rejections;
 mod service;
 mod start;
 mod states;
+mod unmet;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
@@ -38,6 +39,7 @@ pub use start::{OMITTED, Start, suggests_secret};
 pub use states::{
     ActionResults, DifferingField, Divergence, FinalState, StateResults, Unrestored, record_attempt,
 };
+pub use unmet::Unmet;
 
 /// The error in the history for a command that was killed so that an `eventually_` command
 /// could run, or because it is an entrypoint.

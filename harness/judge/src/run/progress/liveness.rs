@@ -6,7 +6,7 @@
 //! is a violation only if neither the host, the test nor the system's design can be the cause.
 
 use cluster::manifest::LivenessFailure::{self, UnresponsiveNode};
-use cluster::manifest::{Manifest, Silence, UnfinishedStep};
+use cluster::manifest::{Manifest, Silence, UnfinishedStep, Unmet};
 use cluster::nemesis::schedule::heuristics::Heuristic;
 use protocol::NodeId;
 use results::evidence::Evidence;
@@ -38,9 +38,7 @@ pub fn report(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) -
 
     symptoms.extend(unmet(manifest, activity, recovery));
     for (node, conditions) in &shortfall.blamed {
-        let (failures, unmet): (Vec<_>, Vec<_>) = conditions.iter().cloned().unzip();
-        let recovery = Recovery { unmet, ..recovery.clone() };
-        symptoms.push(stuck(manifest, activity, &recovery, node.as_ref(), &failures));
+        symptoms.push(stuck(manifest, activity, recovery, node.as_ref(), conditions));
     }
     symptoms.extend(manifest.silences().filter_map(|it| silent(manifest, recovery, it)));
 
@@ -78,32 +76,32 @@ pub fn report(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) -
 
 /// The conditions that the coordinator awaited in vain. Those of single nodes come last.
 fn unmet(manifest: &Manifest, activity: &Activity, recovery: &Recovery) -> Vec<Symptom> {
-    let service = &manifest.internal.service;
-    let first = recovery.unmet.len().saturating_sub(service.lagging.len());
+    let all = manifest.unmet();
+    let count = |kind| all.iter().filter(|it| it.kind == Some(kind)).count();
+    let is_cluster_stuck = all.iter().any(|it| it.node.is_none());
     let mut symptoms = Vec::new();
-    if first > 0 {
-        symptoms.push(stuck(manifest, activity, recovery, None, &service.unmet));
+    if is_cluster_stuck {
+        symptoms.push(stuck(manifest, activity, recovery, None, &all));
     }
 
     // Some systems answer `status` only with a quorum, but then no node does.
-    let silent_count = service.unmet.iter().filter(|it| **it == UnresponsiveNode).count();
     let does_any_answer = manifest.internal.commands.is_none()
-        && silent_count + service.down.len() < manifest.nodes.len();
+        && count(UnresponsiveNode) + manifest.internal.service.down.len() < manifest.nodes.len();
 
-    for (at, node) in (first..recovery.unmet.len()).zip(&service.lagging) {
-        let own = Recovery { unmet: vec![recovery.unmet[at].clone()], ..recovery.clone() };
-        let failures = service.unmet.get(at..=at).unwrap_or_default();
-        let mut symptom = stuck(manifest, activity, &own, Some(node), failures);
-        let is_own_fault = match failures {
-            [UnresponsiveNode] => does_any_answer,
+    for condition in &all {
+        let Some(node) = &condition.node else { continue };
+        let own = std::slice::from_ref(condition);
+        let mut symptom = stuck(manifest, activity, recovery, Some(node), own);
+        let is_own_fault = match condition.kind {
+            Some(UnresponsiveNode) => does_any_answer,
             // A leader that refuses requests still replicates.
-            _ => manifest.is_refusing() && !service.unmet.contains(&LivenessFailure::NoLeader),
+            _ => manifest.is_refusing() && count(LivenessFailure::NoLeader) == 0,
         };
         symptom.needs_quorum = !(is_own_fault && symptom.is_proven);
 
         if manifest.internal.commands.is_none() {
             symptom.found.check.reason.insert_str(0, &format!("{node} made "));
-            if symptom.is_proven && first == 0 {
+            if symptom.is_proven && !is_cluster_stuck {
                 symptom.found = symptom.found.with_headline(&format!(
                     "Lagging replica: after the last heal the cluster served clients, but by \
                      `status` {node} did not catch up."
@@ -178,8 +176,12 @@ fn stuck(
     activity: &Activity,
     recovery: &Recovery,
     node: Option<&NodeId>,
-    failures: &[LivenessFailure],
+    conditions: &[Unmet],
 ) -> Symptom {
+    let failures = Vec::from_iter(conditions.iter().filter_map(|it| it.kind));
+    let unmet = conditions.iter().map(|it| it.sentence.clone()).collect();
+    let recovery = &Recovery { unmet, ..recovery.clone() };
+
     let (unmet, waited_s) = (recovery.unmet.join("; "), recovery.waited_ns as f64 / 1e9);
     let timeouts = waited_s / (manifest.election_timeout_ms_max() as f64 / 1e3);
     let what = format!(
@@ -216,7 +218,7 @@ fn stuck(
     };
 
     let evidence = Evidence {
-        anomaly: LivenessFailure::anomaly(failures).filter(|_| is_proven),
+        anomaly: LivenessFailure::anomaly(&failures).filter(|_| is_proven),
         nodes: Vec::from_iter(node.cloned()),
         to_do: advice(manifest, is_proven),
         ..Evidence::default()

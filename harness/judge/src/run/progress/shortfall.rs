@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use cluster::manifest::LivenessFailure::{self, ClosedPort, RefusedOperation, UnresponsiveNode};
 use cluster::manifest::{
     Absences, BlindSpot, Manifest, Part, Periods, RefusingNode, Response, Responses, Service,
-    Unhealthy,
+    Unhealthy, Unmet,
 };
 use cluster::words::plural;
 use protocol::NodeId;
@@ -25,14 +25,11 @@ const FAILURES_TO_BLAME: u64 = 20;
 /// The harness may learn of a passed health check this much later.
 const HEALTH_DELAY_NS: u64 = 1_500_000_000;
 
-/// The unmet conditions of one node, or of the cluster.
-type Conditions = Vec<(LivenessFailure, String)>;
-
 /// Work that succeeded before the last heal, and not after it.
 #[derive(Default)]
 pub struct Shortfall {
     /// The conditions for which the system is to blame, by node.
-    pub(super) blamed: BTreeMap<Option<NodeId>, Conditions>,
+    pub(super) blamed: BTreeMap<Option<NodeId>, Vec<Unmet>>,
     /// The conditions that may also be due to the system's design or to a mistake in the test.
     pub(super) undecided: BTreeMap<Option<NodeId>, Vec<String>>,
     /// The operation kinds with too few attempts for a verdict.
@@ -91,7 +88,8 @@ impl Shortfall {
         why: String,
     ) {
         if is_blamed {
-            self.blamed.entry(node.cloned()).or_default().push((failure, why));
+            let condition = Unmet { kind: Some(failure), node: node.cloned(), sentence: why };
+            self.blamed.entry(node.cloned()).or_default().push(condition);
         } else {
             self.undecided.entry(node.cloned()).or_default().push(why);
         }
