@@ -4,6 +4,7 @@
 //! completion, as the checker does. [`Op::as_clients_saw`] ignores it, because the client had moved
 //! on. Both stream the file, and skip the lines that they cannot read, such as a torn last one.
 
+mod cursor;
 mod effect;
 mod reader;
 mod record;

@@ -65,7 +65,7 @@ pub(crate) fn events(
             Paired::Open(process) => reader.open.get(&process)?.clone(),
             Paired::Ended(op) | Paired::Unmatched(op) => op,
         };
-        Some(Event { time, phase, op, line: reader.line.clone() })
+        Some(Event { time, phase, op: *op, line: reader.line.clone() })
     })
 }
 
@@ -79,9 +79,9 @@ struct Step {
 enum Paired {
     /// The operation of this process awaits another event.
     Open(i64),
-    Ended(Op),
+    Ended(Box<Op>),
     /// Its invocation was not read.
-    Unmatched(Op),
+    Unmatched(Box<Op>),
 }
 
 pub(super) struct Reader {
@@ -92,8 +92,8 @@ pub(super) struct Reader {
     line: Vec<u8>,
     number: u64,
     reads: Reads,
-    /// By process.
-    open: BTreeMap<i64, Op>,
+    /// By process. They are boxed, because the map moves its values.
+    open: BTreeMap<i64, Box<Op>>,
     /// The processes that get a late reply; `None` until they are needed.
     late: Option<BTreeSet<i64>>,
 }
@@ -127,10 +127,10 @@ impl Reader {
         std::iter::from_fn(move || {
             while let Some(step) = self.step() {
                 if let Paired::Ended(op) = step.op {
-                    return Some(op);
+                    return Some(*op);
                 }
             }
-            self.open.pop_first().map(|(_, op)| op)
+            self.open.pop_first().map(|(_, op)| *op)
         })
     }
 
@@ -149,7 +149,7 @@ impl Reader {
     fn pair(&mut self, record: Record<'_>) -> Step {
         let (time, process, kind) = (record.time, record.process.number, record.kind);
         if kind == Kind::Invoke {
-            let mut op = record.invocation();
+            let mut op = Box::new(record.invocation());
             op.line = self.number;
             op.writes = self.reads.effect(&op.f, &op.argument) != Effect::Read;
             self.open.insert(process, op);
@@ -162,7 +162,7 @@ impl Reader {
             _ => Phase::Completion,
         };
         let Some(mut op) = self.open.remove(&process) else {
-            return Step { time, phase, op: Paired::Unmatched(record.without_invocation()) };
+            return Step { time, phase, op: Paired::Unmatched(record.without_invocation().into()) };
         };
         op.timeout = op.completed.map(|time| Timeout { time, error: op.error().to_owned() });
         record.complete(&mut op);

@@ -8,13 +8,14 @@ use serde::Deserialize;
 use serde::de::{self, Deserializer, Visitor};
 use serde_json::Value as Json;
 
+use super::cursor::Cursor;
 use super::{Op, Outcome};
 use crate::history::LATE_PROCESS;
 use crate::script::ScriptedStatement;
 
 /// An event of a client. Texts are borrowed from the line, because a completion repeats most of
 /// its invocation.
-#[derive(Deserialize)]
+#[derive(Debug, PartialEq, Deserialize)]
 pub(super) struct Record<'a> {
     #[serde(default)]
     pub time: u64,
@@ -39,7 +40,7 @@ pub(super) struct Record<'a> {
     statements: Vec<ScriptedStatement>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Kind {
     Invoke,
@@ -49,7 +50,7 @@ pub(super) enum Kind {
 }
 
 /// The process of a client, as `7` or `"late-7"`.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Process {
     pub number: i64,
     pub is_late: bool,
@@ -58,7 +59,43 @@ pub(super) struct Process {
 impl Record<'_> {
     /// `None` for a malformed line, and for an event of the nemesis.
     pub fn parse(line: &[u8]) -> Option<Record<'_>> {
-        serde_json::from_str(std::str::from_utf8(line).ok()?).ok()
+        let line = std::str::from_utf8(line).ok()?;
+        Record::as_written(line).or_else(|| serde_json::from_str(line).ok())
+    }
+
+    /// Parses the usual line of [`HistoryWriter`](crate::history::HistoryWriter), much faster than
+    /// serde does. The judge reads every line of every run.
+    fn as_written(line: &str) -> Option<Record<'_>> {
+        let mut at = Cursor(line);
+        at.skip(r#"{"index":"#)?;
+        at.number()?;
+        at.skip(r#","time":"#)?;
+        let time = at.number()?;
+        at.skip(r#","process":"#)?;
+        let process = Process { number: at.number()?.try_into().ok()?, is_late: false };
+        at.skip(r#","type":"#)?;
+        let kind = match at.text()? {
+            "invoke" => Kind::Invoke,
+            "ok" => Kind::Ok,
+            "fail" => Kind::Fail,
+            "info" => Kind::Info,
+            _ => return None,
+        };
+
+        let record = Record {
+            time,
+            process,
+            kind,
+            f: at.optional(r#","f":"#, Cursor::text)?.into(),
+            key: at.optional(r#","key":"#, Cursor::value)?,
+            value: at.optional(r#","value":"#, Cursor::value)?,
+            error: at.optional(r#","error":"#, Cursor::value)?,
+            client: at.optional(r#","client":"#, Cursor::text)?.into(),
+            msg_ids: at.optional(r#","msg_ids":"#, Cursor::numbers)?,
+            node: at.optional(r#","node":"#, Cursor::text)?.into(),
+            statements: Vec::new(),
+        };
+        (at.0 == "}\n").then_some(record)
     }
 
     /// The operation that this event invokes.
@@ -143,5 +180,27 @@ impl Visitor<'_> for ProcessVisitor {
         let number = name.strip_prefix(LATE_PROCESS).and_then(|it| it.parse().ok());
         let number = number.ok_or_else(|| E::invalid_value(de::Unexpected::Str(name), &self))?;
         Ok(Process { number, is_late: true })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_fast_path_agrees_with_serde_or_declines() {
+        let values =
+            ["null", "7", "-7", "1.5", "1e3", "true", r#""é""#, r#""a\"b""#, r#"[1,{"a":[]}]"#];
+        for value in values {
+            let line = format!(
+                r#"{{"index":0,"time":1,"process":2,"type":"fail","f":"cas","key":{value},"value":{value},"error":"no","client":"c1","msg_ids":[3,4],"node":"n1"}}"#
+            ) + "\n";
+            let expected: Record<'_> = serde_json::from_str(&line).unwrap();
+            assert_eq!(Record::as_written(&line), Some(expected), "{value}");
+
+            for (torn, _) in line.char_indices() {
+                assert_eq!(Record::as_written(&line[..torn]), None, "{value}");
+            }
+        }
     }
 }

@@ -3,12 +3,13 @@
 //! Totals would hide that one kind, such as writes, never succeeded, or stopped succeeding after
 //! the last heal. `tested` and the check `liveness` use these counts to notice that.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use cluster::manifest::{Manifest, Outcomes, STOPPED, is_observation, operation_kind};
 use protocol::NodeId;
 use results::RunDir;
 use results::ops::{Effect, Op};
+use serde_json::Value as Json;
 
 use super::parts;
 use crate::history::tally::FaultTimes;
@@ -106,7 +107,7 @@ impl Activity {
                 .then(|| workloads::catalogue::named(&it.workload).is_some())
         }));
 
-        let mut registers = BTreeMap::<String, Register>::new();
+        let mut registers = HashMap::<Json, Register>::new();
         let mut kinds = BTreeMap::<(usize, String), Kind>::new();
         for op in Op::as_clients_saw(run).filter(|op| !has_commands || op.f == "during") {
             let (began, is_ok, error) = (op.invoked, op.is_ok(), op.error());
@@ -130,7 +131,7 @@ impl Activity {
                 && faults.is_some_and(|it| began < it.to_ns && ended > it.from_ns);
 
             if let Some(&Some(is_built_in)) = are_built_in.get(part) {
-                let register = registers.entry(op.key.to_string()).or_default();
+                let register = registers.entry(op.key.clone()).or_default();
                 let is_served = is_ok || is_observation(error);
                 register.is_valid |= is_built_in || is_served;
                 register.has_served_again |= is_served && began >= healed_at;
@@ -158,7 +159,8 @@ impl Activity {
         registers.retain(|_, it| {
             it.is_valid && !it.has_served_again && it.final_failures >= FINAL_FAILURES_MIN
         });
-        let unreadable_keys = registers.into_keys().collect();
+        let mut unreadable_keys = Vec::from_iter(registers.keys().map(Json::to_string));
+        unreadable_keys.sort();
         Activity { kinds: kinds.collect(), unreadable_keys, ..activity }
     }
 }
