@@ -124,7 +124,7 @@ fn main() {
         let frames = browser.eval(&format!(
             "(async () => {{
                 const canvas = document.querySelector('#whole canvas');
-                const press = (key) => canvas.dispatchEvent(new KeyboardEvent('keydown', {{ key }}));
+                const press = (key) => canvas.dispatchEvent(new KeyboardEvent('keydown', {{ key, bubbles: true }}));
                 press('0');
                 for (let at = 0; at < {zoom}; at += 1) press('+');
                 const frame = () => new Promise(requestAnimationFrame);

@@ -18,7 +18,7 @@ use serde_json::Value as Json;
 /// instead.
 const TRACES_BYTES_MAX: u64 = 64 << 20;
 /// The most faults that the page shows.
-const FAULTS_MAX: usize = 5_000;
+pub const FAULTS_MAX: usize = 5_000;
 
 /// An injected fault.
 #[derive(Clone, Debug, Serialize)]

@@ -1,6 +1,7 @@
 //! The last sections of the page: faults, node logs, history lines and the scenario.
 
 use maud::{Markup, html};
+use results::marks::RunTimes;
 
 use crate::page::Page;
 use crate::records::log_tail;
@@ -38,7 +39,9 @@ impl Page<'_> {
 
     pub fn logs(&self) -> Markup {
         let Some((run, manifest)) = self.run else { return html! {} };
-        let mut tails = Vec::from_iter(manifest.nodes.iter().map(|it| (it, log_tail(run, it))));
+        let clock = RunTimes::read(run);
+        let mut tails =
+            Vec::from_iter(manifest.nodes.iter().map(|it| (it, log_tail(run, &clock, it))));
         tails.retain(|(_, tail)| !tail.as_ref().is_ok_and(String::is_empty));
 
         html! {
@@ -81,7 +84,7 @@ impl Page<'_> {
         html! {
             details .section {
                 summary { h2 { "Scenario" } }
-                p { "Save it as a file. Then " code { "whitewater run FILE --seed " (manifest.seed) } " repeats the run on another machine." }
+                p { "Save it as a file. Then " code .command tabindex="0" { "whitewater run FILE --seed " (manifest.seed) } " repeats the run on another machine." }
                 pre { (Lines(&text)) }
             }
         }

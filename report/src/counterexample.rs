@@ -18,7 +18,6 @@ const BARS_MAX: usize = 40;
 const ROW: usize = 46;
 const BAR: usize = 26;
 const TOP: usize = 8;
-const CLIENT: usize = 96;
 const CHAR: usize = 8;
 /// The padding of a label, and the least distance between two events.
 const PADDING: usize = 18;
@@ -54,7 +53,8 @@ pub fn picture(operations: &[&CitedOp], marked: Option<&CitedOp>, has_records: b
         (begin, end, label(op).chars().count() * CHAR + PADDING)
     });
     let at = layout::offsets(positions.len(), &bars.collect::<Vec<_>>(), GAP);
-    let width = CLIENT + at.last().copied().unwrap_or(0) + GAP;
+    let names = clients.iter().map(|it| it.chars().count()).max().unwrap_or(0) * CHAR + PADDING;
+    let width = names + at.last().copied().unwrap_or(0) + GAP;
     let height = TOP * 2 + clients.len() * ROW;
 
     html! {
@@ -73,7 +73,7 @@ pub fn picture(operations: &[&CitedOp], marked: Option<&CitedOp>, has_records: b
                 }
                 @for (number, op) in operations.iter().enumerate() {
                     @let (begin, end) = span(op);
-                    (bar(op, number == marked, (CLIENT + at[begin], CLIENT + at[end]), row_of(op, &clients), has_records))
+                    (bar(op, number == marked, (names + at[begin], names + at[end]), row_of(op, &clients), has_records))
                 }
             }
         }

@@ -7,19 +7,41 @@ use results::marks::RunTimes;
 use results::timeline::merged::{self, Entry, Filter, Kind};
 use results::{RunDir, RunManifest};
 
-use crate::shown::{seconds, truncate};
+use crate::Command;
+use crate::shown::{plain, seconds, truncate};
 
 const BEFORE_NS: u64 = 2_000_000_000;
 const AFTER_NS: u64 = 100_000_000;
 /// The maximum number of lines before the finding. The limit applies to each kind of line
 /// separately, so that operations do not displace logs and faults.
-const BEFORE_MAX: usize = 60;
+const BEFORE_MAX: usize = 200;
 const AFTER_MAX: usize = 4;
 const LINE_CHARS: usize = 400;
 
-pub fn section(run: &RunDir, manifest: &RunManifest, finding_time: u64, check: &str) -> Markup {
+/// The `logs` command of a run. Like the page's other commands, it has a path relative to the
+/// working directory. If those do not name the directory, it is a pack's private copy, which a
+/// reader does not have.
+pub fn logs_command(run: &RunDir, others: &[Command]) -> String {
+    let here = std::env::current_dir().unwrap_or_default();
+    let path = run.path().strip_prefix(here).unwrap_or(run.path()).to_string_lossy();
+    if !others.is_empty() && !others.iter().any(|(_, command)| command.contains(&*path)) {
+        return "whitewater logs RUN".to_owned();
+    }
+    let path = if path.is_empty() { ".".into() } else { plain(&path) };
+    format!("whitewater logs {}", shlex::try_quote(&path).unwrap_or_default())
+}
+
+pub fn section(
+    run: &RunDir,
+    manifest: &RunManifest,
+    finding_time: u64,
+    check: &str,
+    others: &[Command],
+) -> Markup {
     let clock = RunTimes::read(run);
     let times = finding_time.saturating_sub(BEFORE_NS)..=finding_time.saturating_add(AFTER_NS);
+    // The script leads to this section only for times of which it omits no line.
+    let (mut complete_from, end) = (*times.start(), *times.end());
     let mut filter = Filter::new(&manifest.nodes, times);
     // Include the client program, under whose name the output of test commands is recorded.
     filter.nodes.push(results::assertions::CLIENT_PROGRAM.into());
@@ -30,27 +52,32 @@ pub fn section(run: &RunDir, manifest: &RunManifest, finding_time: u64, check: &
     while let Some((number, entry)) = entries.next_if(|(_, entry)| entry.time <= Some(finding_time))
     {
         let kept = latest.entry(entry.kind.name()).or_default();
-        if kept.len() == BEFORE_MAX {
-            kept.pop_front();
+        if kept.len() == BEFORE_MAX
+            && let Some((_, dropped)) = kept.pop_front()
+        {
+            complete_from = complete_from.max(dropped.time.unwrap_or(0) + 1);
         }
         kept.push_back((number, entry));
     }
     let before: BTreeMap<usize, Entry> = latest.into_values().flatten().collect();
+    let after = Vec::from_iter(entries.by_ref().take(AFTER_MAX));
+    let complete_to = entries.next().and_then(|(_, omitted)| omitted.time).unwrap_or(end);
+
     html! {
         details .section {
             summary { h2 { "Logs, faults and operations around the finding" } }
             p .hint {
                 "Up to " (BEFORE_MAX) " lines of each kind before it. For all of them: "
-                code { "whitewater logs RUN --around finding" }
+                code .command tabindex="0" { (logs_command(run, others)) " --around finding" }
             }
             @if clock.is_estimated() {
                 p .warning { "This run has no time marks: log times are approximate (~), and lines of unknown time are omitted." }
             }
-            div .merged tabindex="0" role="group" aria-label="Merged logs" {
+            div #merged .merged tabindex="0" role="group" aria-label="Merged logs" data-from=(complete_from) data-to=(complete_to) {
                 ol {
                     @for entry in before.values() { (line(entry)) }
                     li .found { time { (seconds(finding_time)) } b {} i { "finding" } span { (truncate(check, LINE_CHARS)) } }
-                    @for (_, entry) in entries.take(AFTER_MAX) { (line(&entry)) }
+                    @for (_, entry) in &after { (line(entry)) }
                 }
             }
         }
@@ -59,7 +86,7 @@ pub fn section(run: &RunDir, manifest: &RunManifest, finding_time: u64, check: &
 
 fn line(entry: &Entry) -> Markup {
     html! {
-        li data-kind=(entry.kind.name()) {
+        li data-kind=(entry.kind.name()) data-t=[entry.time] {
             time { @if entry.approximate { "~" } (entry.time.map(seconds).unwrap_or_default()) }
             b { @if let Some(node) = &entry.node { (truncate(node.as_str(), LINE_CHARS)) } }
             i { (entry.kind.name()) }

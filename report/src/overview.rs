@@ -1,18 +1,24 @@
 //! Packs the operations of a history for the timeline, and extracts those that findings cite.
 //!
 //! The history is read a second time, in parallel. The page stores each operation's times, client,
-//! type, key, value, outcome and lines, in about twelve bytes before compression. Long values are
+//! nodes, type, key, value, outcome and lines, in about twelve bytes before compression. Long values are
 //! truncated. If a history has more than [`OPERATIONS_MAX`] operations, only the part around the
 //! finding is kept.
 
+mod annotations;
+mod nemesis;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use checker::history::{Event, EventKind, Name};
 use checker::value::Value;
-use results::history::{HistoryReader, HistorySource};
+use results::history::{HistoryReader, HistorySource, is_transaction};
 use results::{Error, ShouldStop};
 use rustc_hash::{FxHashMap, FxHashSet};
 
+use self::annotations::Annotations;
+use crate::activity::Fault;
 use crate::cells::{self, Cells};
 use crate::operation::{Operation, Outcome};
 use crate::packed::{Packer, zigzag};
@@ -26,7 +32,10 @@ const VALUE_BYTES_MAX: usize = 14 << 20;
 /// The maximum number of interned values.
 const INTERNED_MAX: usize = 1 << 16;
 /// A history that lasts less than this keeps nanosecond precision.
-const SHORT_NS: u64 = 1_000_000_000;
+const SHORT_NS: u64 = SECOND_NS;
+/// A history that begins later than this counts from an epoch or a boot, not from its own start.
+const OWN_CLOCK_NS: u64 = 100_000 * SECOND_NS;
+const SECOND_NS: u64 = 1_000_000_000;
 /// Beyond this many rows, new clients reuse the rows of idle ones.
 const OWN_ROWS_MAX: usize = 1_024;
 /// Encoded integers below this limit are exact in JavaScript.
@@ -64,14 +73,19 @@ pub(crate) struct Overview {
     pub is_partial: bool,
     /// Whether the history has times. Otherwise events are placed one microsecond apart.
     pub has_times: bool,
+    /// The whole seconds that are subtracted from the history's times.
+    pub origin_seconds: u64,
     /// The time unit of the columns, in nanoseconds.
     pub unit_ns: u64,
     /// The first invocation and the last event, in microseconds.
     pub span: [u64; 2],
-    /// The operation types, keys and client labels that the columns refer to.
+    /// The operation types, keys, client labels and nodes that the columns refer to.
     pub names: Vec<String>,
     pub keys: Vec<String>,
     pub clients: Vec<String>,
+    pub nodes: Vec<String>,
+    /// The faults of a standalone history's nemesis.
+    pub faults: Vec<Fault>,
     /// The number of clients that reuse another's row.
     pub shared_rows: u64,
     /// The number of non-numeric values.
@@ -129,7 +143,10 @@ pub fn read(
         Ok(())
     });
     match read {
-        Ok(()) => Ok(builder.finish(false)),
+        Ok(()) => {
+            let annotations = Annotations::read(source, &builder.lines(), should_stop);
+            Ok(builder.finish(annotations, false))
+        }
         Err(Error::Stopped { .. }) => {
             // If any cited operation was not read to its completion, drop them all: a diagram of a
             // partial counterexample would mislead.
@@ -137,7 +154,7 @@ pub fn read(
             if !builder.cited_ids.iter().all(has_ended) {
                 builder.cited.clear();
             }
-            Ok(builder.finish(true))
+            Ok(builder.finish(Annotations::default(), true))
         }
         Err(error) => Err(error),
     }
@@ -153,7 +170,7 @@ struct Builder {
     first: u64,
     seen: u64,
     position: u64,
-    /// The origin of times: 0 in a run, and otherwise the time of the first event.
+    /// The origin of times: 0, unless a standalone history begins after [`OWN_CLOCK_NS`].
     base_ns: Option<u64>,
     has_times: bool,
     operations: Vec<Operation>,
@@ -210,7 +227,10 @@ impl Builder {
             self.has_times = time_ns.is_some();
         }
         let time = match time_ns.filter(|_| self.has_times) {
-            Some(ns) => ns.saturating_sub(*self.base_ns.get_or_insert(ns)),
+            Some(ns) => {
+                let base = if ns < OWN_CLOCK_NS { 0 } else { ns - ns % SECOND_NS };
+                ns.saturating_sub(*self.base_ns.get_or_insert(base))
+            }
             None if self.has_times => self.last,
             None => position * 1_000,
         };
@@ -315,6 +335,10 @@ impl Builder {
     /// Encodes a value for the page's script. Code 0 means no value, an odd code holds an integer,
     /// and an even code holds an index into `texts`.
     fn value(&mut self, input: &Value, output: Option<&Value>) -> u64 {
+        // A transaction's result repeats its input, and has the values that it read.
+        if let Some(output) = output.filter(|it| is_transaction(it)) {
+            return self.text(&output.to_string());
+        }
         let one = match output {
             // A read of an absent key has the result `null`.
             Some(Value::Null) if *input == Value::Null => return self.text("null"),
@@ -350,7 +374,32 @@ impl Builder {
         code
     }
 
-    fn finish(self, is_partial: bool) -> Overview {
+    /// The lines of the kept operations.
+    fn lines(&self) -> RangeInclusive<u64> {
+        let lines = || self.operations.iter().flat_map(|operation| operation.lines);
+        lines().min().unwrap_or(0)..=lines().max().unwrap_or(0)
+    }
+
+    /// The faults of a standalone history that ends at `end` microseconds.
+    fn faults(&self, annotations: &Annotations, end: u64) -> Vec<Fault> {
+        let timed = annotations.nemesis.iter().filter_map(|(line, record)| {
+            let own = record["time"].as_u64().or(record["call"].as_u64());
+            let time = match own.filter(|_| self.has_times) {
+                Some(ns) => ns.saturating_sub(self.base_ns.unwrap_or(0)),
+                // In a history with times, only the placeholders of late replies have none.
+                None if self.has_times => return None,
+                None => {
+                    let next = self.operations.partition_point(|it| it.lines[0] < *line);
+                    self.operations.get(next).map_or(self.last, |it| it.began)
+                }
+            };
+            Some((time / 1_000, record))
+        });
+        let timed = Vec::from_iter(timed);
+        nemesis::faults(&timed, timed.iter().map(|(time, _)| *time).fold(end, u64::max))
+    }
+
+    fn finish(self, annotations: Annotations, is_partial: bool) -> Overview {
         let first = self.operations.first().map_or(0, |operation| operation.began);
         // Operations of a short history may take only nanoseconds.
         let unit_ns = if self.has_times && self.last - first < SHORT_NS { 1 } else { 1_000 };
@@ -378,11 +427,18 @@ impl Builder {
             zigzag(line as i64 - before as i64)
         });
         column(&mut |op| op.lines[1].saturating_sub(op.lines[0]));
+        column(&mut |op| annotations.node_of(op.lines[0]));
+        column(&mut |op| annotations.node_of(op.lines[1]));
         packer.column(&self.text_lengths);
         packer.bytes(&self.texts);
 
         let count = self.operations.len() as u64;
-        let span = [first / 1_000, self.last.div_ceil(1_000)];
+        let omitted = [self.first.min(self.seen), self.seen.saturating_sub(self.first) - count];
+        // The span ends with the kept operations, or else the omitted ones would look like an outage.
+        let last_kept = self.operations.last().filter(|_| omitted[1] > 0);
+        let span = [first / 1_000, last_kept.map_or(self.last, |it| it.began).div_ceil(1_000)];
+        let is_run = self.rows.clients.is_some();
+        let faults = if is_run { Vec::new() } else { self.faults(&annotations, span[1]) };
         let clients = self.rows.owners.len();
         let cells = cells::of(&self.operations, clients, span.map(|micros| micros * 1_000));
         let mut cited = self.cited;
@@ -390,14 +446,17 @@ impl Builder {
 
         Overview {
             count,
-            omitted: [self.first.min(self.seen), self.seen.saturating_sub(self.first) - count],
+            omitted,
             is_partial,
             has_times: self.has_times,
+            origin_seconds: self.base_ns.unwrap_or(0) / SECOND_NS,
             unit_ns,
             span,
             names: self.names.texts(),
             keys: self.keys.texts(),
             clients: (0..clients as u32).map(|row| self.rows.label(row)).collect(),
+            nodes: annotations.nodes,
+            faults,
             shared_rows: self.rows.shared,
             texts: self.text_lengths.len(),
             packed: packer.finish(),

@@ -22,8 +22,26 @@ use crate::records::records;
 use crate::shown::{Lines, Shown, folded, json as script_json, seconds};
 use crate::{Command, code_coverage, counterexample, cycle, expected, merged, sequence, story};
 
-pub(crate) const SCRIPTS: [&str; 2] =
-    [include_str!("../assets/whole.js"), include_str!("../assets/report.js")];
+pub(crate) const SCRIPTS: [&str; 18] = [
+    include_str!("../assets/dom.js"),
+    include_str!("../assets/numbers.js"),
+    include_str!("../assets/data.js"),
+    include_str!("../assets/copy.js"),
+    include_str!("../assets/operations.js"),
+    include_str!("../assets/labels.js"),
+    include_str!("../assets/frame.js"),
+    include_str!("../assets/axis.js"),
+    include_str!("../assets/activity.js"),
+    include_str!("../assets/cited.js"),
+    include_str!("../assets/clients.js"),
+    include_str!("../assets/charts.js"),
+    include_str!("../assets/sequence.js"),
+    include_str!("../assets/sections.js"),
+    include_str!("../assets/details.js"),
+    include_str!("../assets/controls.js"),
+    include_str!("../assets/timeline.js"),
+    include_str!("../assets/report.js"),
+];
 
 /// The name of the placeholder check of a run in progress.
 pub const IN_PROGRESS: &str = "in-progress";
@@ -72,7 +90,7 @@ pub struct Page<'a> {
     /// The time of the first finding.
     finding_time: Option<u64>,
     pub missing: Missing,
-    next: &'a [Command],
+    pub next: &'a [Command],
     pub records: Vec<(u64, String)>,
     /// The violated checks, the earliest finding first.
     pub findings: Vec<Check>,
@@ -279,7 +297,7 @@ impl Page<'_> {
                         (self.caveats())
                         (self.gst())
                         @if let (Some((run, manifest)), Some(finding_time)) = (self.run, self.finding_time) {
-                            (merged::section(run, manifest, finding_time, &self.findings[0].name))
+                            (merged::section(run, manifest, finding_time, &self.findings[0].name, self.next))
                         }
                         @if let Some(sequence) = &self.sequence { (sequence) }
                         (self.checks())

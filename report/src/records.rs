@@ -5,8 +5,9 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom};
 
 use results::RunDir;
+use results::marks::RunTimes;
 
-use crate::shown::plain;
+use crate::shown::{plain, seconds};
 
 /// The lines of context around a cited line, and the limit on the bytes of all quoted lines.
 const RECORDS_AROUND: u64 = 12;
@@ -40,14 +41,28 @@ pub fn records(run: &RunDir, lines: &[Vec<u64>]) -> Vec<(u64, String)> {
     records
 }
 
-/// The last lines of a node's log.
-pub fn log_tail(run: &RunDir, node: &protocol::NodeId) -> io::Result<String> {
+/// The last lines of a node's log, each after its run time if that is known.
+pub fn log_tail(run: &RunDir, clock: &RunTimes, node: &protocol::NodeId) -> io::Result<String> {
     let mut file = File::open(run.node_log(node))?;
     let length = file.metadata()?.len();
-    file.seek(SeekFrom::Start(length.saturating_sub(LOG_BYTES)))?;
+    let mut offset = file.seek(SeekFrom::Start(length.saturating_sub(LOG_BYTES)))?;
     let mut bytes = Vec::new();
     file.take(LOG_BYTES).read_to_end(&mut bytes)?;
-    let text = String::from_utf8_lossy(&bytes);
-    let lines = Vec::from_iter(text.lines().filter(|it| !protocol::state::StateLine::is_in(it)));
-    Ok(lines[lines.len().saturating_sub(LOG_LINES)..].join("\n"))
+
+    let sign = if clock.is_estimated() { "~" } else { "" };
+    let mut lines = Vec::new();
+    for line in bytes.split_inclusive(|byte| *byte == b'\n') {
+        let text = String::from_utf8_lossy(line.trim_ascii_end());
+        if !protocol::state::StateLine::is_in(&text) {
+            let time = clock.of_log(node, offset).map(|ns| format!("{sign}{}", seconds(ns)));
+            lines.push((time.unwrap_or_default(), text));
+        }
+        offset += line.len() as u64;
+    }
+
+    let lines = &lines[lines.len().saturating_sub(LOG_LINES)..];
+    let width = lines.iter().map(|(time, _)| time.len()).max().unwrap_or(0);
+    let gap = if width == 0 { "" } else { "  " };
+    let lines = lines.iter().map(|(time, text)| format!("{time:>width$}{gap}{text}"));
+    Ok(Vec::from_iter(lines).join("\n"))
 }

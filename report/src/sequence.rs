@@ -94,7 +94,7 @@ pub fn diagram(
     let width = (clients + 1) * COLUMN;
 
     let markup = html! {
-        div #sequence .sequence data-columns=(clients + 1) {
+        div #sequence .sequence data-columns=(clients + 1) data-from=[lines.first().map(|it| it.time)] data-to=(until) {
             div .head {
                 p .controls hidden {
                     button type="button" data-step="-1" { "◀ previous" }

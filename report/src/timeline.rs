@@ -3,28 +3,19 @@
 use std::collections::BTreeSet;
 
 use maud::{Markup, html};
+use results::marks::RunTimes;
 use serde_json::{Value as Json, json};
 
+use crate::activity::{Fault, Node, Span};
+use crate::merged::logs_command;
+use crate::overview::Overview;
 use crate::page::{Page, Told};
 use crate::shown::Shown;
-
-/// The colours of the timeline, by their names in the style sheet.
-const LEGEND: [(&str, &str); 7] = [
-    ("fault", "fault"),
-    ("leader", "leader"),
-    ("soft", "killed or stopped"),
-    ("ok", "operation succeeded"),
-    ("failed", "failed"),
-    ("unknown", "outcome unknown"),
-    ("marked", "shows the violation"),
-];
 
 impl Page<'_> {
     /// The script's input.
     pub fn data(&self) -> Json {
         let Some(overview) = &self.overview else { return Json::Null };
-        let end =
-            self.run.and_then(|(_, manifest)| manifest.times.end).map_or(0, |end| end / 1_000);
         let finding = |it: &Told| {
             json!({
                 "anchor": it.anchor,
@@ -40,14 +31,84 @@ impl Page<'_> {
             "cells": overview.cells.count,
             "history": overview.span,
             "hasTimes": overview.has_times,
-            "span": [overview.span[0].min(end), overview.span[1].max(end)],
+            "span": self.span(overview),
             "names": overview.names,
             "keys": overview.keys,
             "clients": overview.clients,
-            "activity": self.activity,
+            "nodeNames": overview.nodes,
+            "activity": { "faults": self.shown_faults(overview), "nodes": self.shown_nodes(overview) },
+            "logsCommand": self.run.map(|(run, _)| logs_command(run, self.next)),
             "unit": overview.unit_ns as f64 / 1e3,
             "findings": Vec::from_iter(self.told.iter().map(finding)),
         })
+    }
+
+    fn shown_faults<'a>(&'a self, overview: &'a Overview) -> &'a [Fault] {
+        if self.run.is_some() { &self.activity.faults } else { &overview.faults }
+    }
+
+    /// The nodes, with the outages that no fault explains, such as those after crashes.
+    fn shown_nodes(&self, overview: &Overview) -> Vec<Node> {
+        let mut nodes = self.activity.nodes.clone();
+        let Some((run, _)) = self.run else { return nodes };
+        let (clock, [_, end]) = (RunTimes::read(run), self.span(overview));
+        // Exits from the last operation on are the end of the run, unless they are the finding.
+        let found = self.told.iter().filter_map(|it| it.time);
+        let latest = found.fold(overview.span[1].saturating_sub(1) * 1_000, u64::max);
+
+        for node in nodes.iter_mut().filter(|_| !clock.is_estimated()) {
+            let id = node.name.as_str().into();
+            let mut lifetimes = clock.lifetimes(&id).peekable();
+            while let Some((_, _, exit)) = lifetimes.next() {
+                let Some(from) = exit.filter(|it| *it <= latest).map(|ns| ns / 1_000) else {
+                    continue;
+                };
+                let to = lifetimes.peek().map_or(end, |(_, start, _)| start / 1_000);
+                if from < to && !node.outages.iter().any(|it| (it.from..=it.to).contains(&from)) {
+                    node.outages.push(Span { from, to, what: "down".to_owned() });
+                }
+            }
+        }
+        nodes
+    }
+
+    /// The times that the timeline covers, in microseconds. A finding or a fault may precede the
+    /// first operation, or follow the last.
+    fn span(&self, overview: &Overview) -> [u64; 2] {
+        let mut times = Vec::from(overview.span);
+        for told in &self.told {
+            let steps = told.outline.events.iter().map(|it| it.time);
+            times.extend(steps.chain(told.time).flat_map(|ns| [ns / 1_000, ns.div_ceil(1_000)]));
+        }
+        if overview.omitted == [0, 0] {
+            times.extend(overview.faults.iter().flat_map(|it| [it.from, it.to]));
+            if let Some((_, manifest)) = self.run {
+                times.extend([0, manifest.times.end.unwrap_or(0) / 1_000]);
+            }
+        }
+        [times.iter().min(), times.iter().max()].map(|time| time.copied().unwrap_or(0))
+    }
+
+    /// The kinds of bars that the timeline has, by their classes in the style sheet.
+    fn legend(&self, overview: &Overview) -> Markup {
+        let nodes = self.shown_nodes(overview);
+        let has_cited = self.told.iter().any(|it| !self.cited(&it.check).is_empty());
+        let kinds = [
+            ("cited", "cited by the finding", has_cited),
+            ("ok", "succeeded", true),
+            ("failed", "failed", true),
+            ("unknown", "outcome unknown", true),
+            ("fault", "fault", !self.shown_faults(overview).is_empty()),
+            ("leader", "leader", nodes.iter().any(|it| !it.leads.is_empty())),
+            ("down", "node down", nodes.iter().any(|it| !it.outages.is_empty())),
+        ];
+        html! {
+            p .legend {
+                @for (class, text, is_shown) in kinds {
+                    @if is_shown { span { i class=(class) {} (text) } " " }
+                }
+            }
+        }
     }
 
     pub fn timeline(&self) -> Markup {
@@ -67,12 +128,11 @@ impl Page<'_> {
                                 "There are more clients than rows: " (overview.shared_rows) " of them share rows with idle clients."
                             }
                         }
-                        p .legend {
-                            @for (colour, text) in LEGEND.iter().skip(if self.run.is_some() { 0 } else { 3 }) {
-                                span { i style={ "background:var(--" (colour) ")" } {} (text) } " "
-                            }
+                        @if overview.origin_seconds > 0 {
+                            p .hint { "Times on this page are those of the file, minus " (overview.origin_seconds) " s." }
                         }
                         div #whole .whole {
+                            (self.legend(overview))
                             noscript { p { "This part needs JavaScript." } }
                         }
                     },

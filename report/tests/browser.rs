@@ -1,7 +1,11 @@
 //! Tests in a real browser: the page draws, responds to input, fits a phone, and runs only its own
 //! script.
 
+#[path = "support/audit.rs"]
+mod audit;
 mod support;
+#[path = "browser/timeline.rs"]
+mod timeline;
 
 use std::path::{Path, PathBuf};
 
@@ -20,6 +24,12 @@ fn recorded() -> RunDir {
     RunDir::open(&path).unwrap()
 }
 
+fn recorded_page(dir: &Path) -> PathBuf {
+    let run = recorded();
+    let verdict = RunVerdict::read(&run.verdict()).unwrap();
+    page_of(dir, &report::of_run(&run, &verdict, &[], &[], &never()).unwrap())
+}
+
 fn page_of(dir: &Path, text: &str) -> PathBuf {
     let path = dir.join("report.html");
     std::fs::write(&path, text).unwrap();
@@ -30,18 +40,10 @@ const DRAWN: &str = "document.querySelector('#whole canvas')?.dataset.drawn > 0"
 
 #[test]
 #[ignore = "second tier"]
-fn the_finding_can_be_selected_and_the_messages_stepped_through() {
+fn the_messages_can_be_stepped_through() {
     let Some(mut browser) = Browser::start(1200, 900) else { return };
-    let (dir, run) = (tempfile::tempdir().unwrap(), recorded());
-    let verdict = RunVerdict::read(&run.verdict()).unwrap();
-    browser
-        .open(&page_of(dir.path(), &report::of_run(&run, &verdict, &[], &[], &never()).unwrap()));
-    browser.wait_for(DRAWN);
-    // The button selects the finding's operation, and shows its details.
-    browser.eval("[...document.querySelectorAll('#whole button')].find((b) => b.textContent === 'finding').click()");
-    let details = browser.eval("document.querySelector('#whole output').textContent");
-    let details = details.as_str().unwrap();
-    assert!(details.contains("read \"k1\"") && details.contains("On the same key"), "{details}");
+    let dir = tempfile::tempdir().unwrap();
+    browser.open(&recorded_page(dir.path()));
     browser.eval("document.querySelector('#sequence').closest('details').open = true");
     browser.wait_for("document.querySelector('#sequence [aria-current]')");
     // The last step is the finding. The header shows the node states at the current step.
@@ -66,8 +68,9 @@ fn the_finding_can_be_selected_and_the_messages_stepped_through() {
     let states = browser.eval("document.querySelector('#sequence .columns').textContent");
     assert!(states.as_str().unwrap().matches("leader").count() == 2, "{states}");
     // A bar links to its history line.
-    browser.eval("document.querySelector('.bars .marked').parentElement.dispatchEvent(new MouseEvent('click', { bubbles: true }))");
+    browser.eval("document.querySelector('.bars .marked').parentElement.dispatchEvent(new MouseEvent('click', { bubbles: true, cancelable: true }))");
     browser.wait_for("document.querySelector('#records').open");
+    assert_eq!(browser.eval("location.hash"), "", "the fragment selects the finding");
     assert_eq!(browser.errors, [""; 0]);
 }
 
@@ -102,8 +105,10 @@ fn a_long_history_looks_the_same_before_and_after_decoding() {
     // The colours of both clients' rows at four times.
     let colours = "(() => {
         const canvas = document.querySelector('#whole canvas');
-        const at = (part, y) => [...canvas.getContext('2d').getImageData(110 + part * (canvas.width - 110), y, 1, 1).data].join();
-        return [0.2, 0.4, 0.6, 0.8].map((part) => [at(part, 33), at(part, 51)]);
+        const [left, right] = [Number(canvas.dataset.left), Number(canvas.dataset.right)];
+        const lanes = [...document.querySelectorAll('.labels .name')].filter((it) => it.textContent.startsWith('process'));
+        const at = (part, y) => [...canvas.getContext('2d').getImageData(left + part * (right - left), y, 1, 1).data].join();
+        return [0.2, 0.4, 0.6, 0.8].map((part) => lanes.map((lane) => at(part, lane.offsetTop + 7)));
     })()";
     let first = browser.eval(colours);
     let alike = |a: &Json, b: &Json| {
@@ -117,26 +122,17 @@ fn a_long_history_looks_the_same_before_and_after_decoding() {
     assert!(alike(&early[0], &late[0]), "one of them until the end: {first}");
     assert!(!alike(&late[0], &late[1]), "the other one fails: {first}");
     // The script's latency bins must match those in the test of `cells.rs`.
-    let sizes = browser.eval("[900, 500, 100].map((micros) => Math.floor(binOf(micros)))");
+    let sizes = browser.eval("[900, 500, 100].map(binOf)");
     assert_eq!(sizes, json!([24, 22, 16]));
 
     browser.errors.clear();
-    browser.open(&page_of(dir.path(), &page));
-    browser.wait_for("document.querySelector('#whole canvas')?.dataset.complete");
+    audit::open(&mut browser, &page_of(dir.path(), &page));
     assert_eq!(browser.eval(colours), first);
     // Check that the script decodes the packed operations correctly.
-    let key = |key: &str| {
-        format!(
-            "document.querySelector('#whole canvas').dispatchEvent(new KeyboardEvent('keydown', {{ key: '{key}' }}))"
-        )
-    };
-    browser.eval(&key("."));
-    browser.eval(&key("."));
-    let details = browser.eval("document.querySelector('#whole output').textContent");
-    let details = details.as_str().unwrap();
-    assert!(
-        details.starts_with("process 1: write 1 at 0.0 s, took 900 µs; took effect (lines 3 and 4"),
-        "{details}"
+    audit::press(&mut browser, ". .");
+    assert_eq!(
+        timeline::details(&mut browser),
+        "write 1 client process 1 outcome took effect from 0.0010 s took 900 µs lines 3 and 4"
     );
     assert_eq!(browser.errors, [""; 0]);
 }
@@ -165,8 +161,8 @@ fn more_clients_than_rows_are_drawn_and_named() {
     let page = report::of_history(&HistorySource::path(&history), &verdict, &never()).unwrap();
     assert!(page.contains("1500 of them share rows"), "{}", &page[..page.len().min(20_000)]);
     let Some(mut browser) = Browser::start(1000, 800) else { return };
-    browser.open(&page_of(dir.path(), &page));
-    browser.wait_for(DRAWN);
+    audit::open(&mut browser, &page_of(dir.path(), &page));
+    assert_eq!(audit::complaints(&mut browser, "overlaps"), [""; 0]);
     let height = browser.eval("document.querySelector('#whole canvas').height").as_u64().unwrap();
     assert!((1_500..10_000).contains(&height), "{height}");
     assert_eq!(browser.errors, [""; 0]);
@@ -174,67 +170,10 @@ fn more_clients_than_rows_are_drawn_and_named() {
 
 #[test]
 #[ignore = "second tier"]
-fn keyboard_and_mouse_pan_zoom_and_select() {
-    let Some(mut browser) = Browser::start(1200, 900) else { return };
-    let (dir, run) = (tempfile::tempdir().unwrap(), recorded());
-    let verdict = RunVerdict::read(&run.verdict()).unwrap();
-    browser
-        .open(&page_of(dir.path(), &report::of_run(&run, &verdict, &[], &[], &never()).unwrap()));
-    browser.wait_for(DRAWN);
-    browser.eval("document.querySelector('#whole').scrollIntoView()");
-    let picture = "document.querySelector('#whole canvas').toDataURL()";
-    let at_finding = browser.eval(picture);
-    // Evaluates `act`, and returns the canvas once the next frame is drawn.
-    let after = |browser: &mut Browser, act: &str| {
-        browser.eval(act);
-        browser.eval(&format!(
-            "new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(() => done({picture}))))"
-        ))
-    };
-    let key = |key: &str| {
-        format!(
-            "document.querySelector('#whole canvas').dispatchEvent(new KeyboardEvent('keydown', {{ key: '{key}' }}))"
-        )
-    };
-    let whole = after(&mut browser, &key("0"));
-    assert_ne!(whole, at_finding, "the page opens at the finding");
-    let zoomed = after(&mut browser, &key("+"));
-    assert_ne!(zoomed, whole);
-    let right = after(&mut browser, &key("ArrowRight"));
-    assert_ne!(right, zoomed);
-    assert_eq!(after(&mut browser, &key("ArrowLeft")), zoomed);
-
-    let mouse = |browser: &mut Browser, kind: &str, x: f64, y: f64| {
-        let place = browser.eval("(() => { const { left, top } = document.querySelector('#whole canvas').getBoundingClientRect(); return [left, top]; })()");
-        let (left, top) = (place[0].as_f64().unwrap(), place[1].as_f64().unwrap());
-        let buttons = if kind == "mouseReleased" { 0 } else { 1 };
-        browser.call(
-            "Input.dispatchMouseEvent",
-            json!({"type": kind, "x": left + x, "y": top + y, "button": "left", "buttons": buttons, "clickCount": 1}),
-        );
-    };
-    mouse(&mut browser, "mousePressed", 600.0, 30.0);
-    mouse(&mut browser, "mouseMoved", 500.0, 30.0);
-    mouse(&mut browser, "mouseReleased", 500.0, 30.0);
-    assert_ne!(after(&mut browser, "0"), zoomed, "the view follows the pointer");
-    assert_eq!(after(&mut browser, &key("0")), whole);
-    // Click the fault. Its bar is in the first row, and spans from 2% to a third of the run.
-    mouse(&mut browser, "mousePressed", 250.0, 28.0);
-    mouse(&mut browser, "mouseReleased", 250.0, 28.0);
-    let details = browser.eval("document.querySelector('#whole output').textContent");
-    let details = details.as_str().unwrap();
-    assert!(details.starts_with("Fault partition-halves on n2, n3, from 1.201"), "{details}");
-    assert_eq!(browser.errors, [""; 0]);
-}
-
-#[test]
-#[ignore = "second tier"]
 fn the_page_fits_a_phone_and_follows_the_colour_scheme() {
     let Some(mut browser) = Browser::start(360, 740) else { return };
-    let (dir, run) = (tempfile::tempdir().unwrap(), recorded());
-    let verdict = RunVerdict::read(&run.verdict()).unwrap();
-    browser
-        .open(&page_of(dir.path(), &report::of_run(&run, &verdict, &[], &[], &never()).unwrap()));
+    let dir = tempfile::tempdir().unwrap();
+    browser.open(&recorded_page(dir.path()));
     browser.wait_for(DRAWN);
     let width = browser.eval("document.documentElement.scrollWidth");
     assert!(width.as_u64().unwrap() <= 360, "{width} pixels wide");
@@ -263,11 +202,15 @@ fn hostile_text_stays_text() {
         hostile.iter().map(|text| (*text).to_owned()).chain(["x".repeat(10 << 20)]).enumerate()
     {
         for kind in ["invoke", "ok"] {
-            let event = json!({"process": at, "type": kind, "f": "write", "key": value.get(..100), "value": value, "time": at});
+            let event = json!({"process": at, "type": kind, "f": "write", "key": value.get(..100), "value": value, "time": at, "node": value.get(..30)});
             text += &format!("{event}\n");
         }
         lines.push(vec![at as u64 * 2 + 1, at as u64 * 2 + 2]);
     }
+    text += &format!(
+        "{}\n",
+        json!({"process": "nemesis", "type": "info", "f": hostile[1], "value": hostile, "time": 9})
+    );
     let dir = tempfile::tempdir().unwrap();
     let history = dir.path().join("<b>&history.jsonl");
     std::fs::write(&history, text).unwrap();
@@ -278,9 +221,9 @@ fn hostile_text_stays_text() {
     assert!(page.len() < 1 << 20, "{} bytes", page.len());
     assert!(!page.contains(['\0', '\u{1b}', '\u{202e}']));
     let Some(mut browser) = Browser::start(1000, 800) else { return };
-    browser.open(&page_of(dir.path(), &page));
-    browser.wait_for(DRAWN);
-    browser.eval("[...document.querySelectorAll('#whole button')].find((b) => b.textContent === 'finding').click()");
+    audit::open(&mut browser, &page_of(dir.path(), &page));
+    audit::press(&mut browser, "f , , , , , ,");
+    assert!(timeline::details(&mut browser).contains("</script>"));
     assert_eq!(browser.eval("window.hacked"), Json::Null);
     assert_eq!(
         browser.eval("document.images.length + document.querySelectorAll('[onmouseover]').length"),

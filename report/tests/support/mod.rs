@@ -10,6 +10,8 @@ use serde_json::{Value as Json, json};
 /// The environment variable that names the browser. Otherwise `PATH` is searched for [`NAMES`].
 const VARIABLE: &str = "CHROMIUM";
 const NAMES: [&str; 4] = ["chromium", "chromium-browser", "google-chrome", "google-chrome-stable"];
+/// Turns a page that never gets ready into a failure instead of a hang.
+const WAIT_MS_MAX: u64 = 300_000;
 
 /// A browser with one page.
 pub struct Browser {
@@ -18,6 +20,7 @@ pub struct Browser {
     replies: BufReader<ChildStdout>,
     session: Json,
     last: u64,
+    has_loaded: bool,
     /// Uncaught exceptions, and violations of the content security policy.
     pub errors: Vec<String>,
     _profile: tempfile::TempDir,
@@ -73,6 +76,7 @@ impl Browser {
             replies,
             session: Json::Null,
             last: 0,
+            has_loaded: false,
             errors: Vec::new(),
             _profile: profile,
         };
@@ -82,9 +86,16 @@ impl Browser {
         for domain in ["Page", "Runtime", "Log"] {
             browser.call(&format!("{domain}.enable"), json!({}));
         }
-        let size = json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600});
-        browser.call("Emulation.setDeviceMetricsOverride", size);
+        // Keys then reach the page, whether or not its window has the focus.
+        browser.call("Emulation.setFocusEmulationEnabled", json!({"enabled": true}));
+        browser.resize(width, height);
         Some(browser)
+    }
+
+    /// Sets the size of the screen. A narrow one is a phone's.
+    pub fn resize(&mut self, width: u32, height: u32) {
+        let size = json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600});
+        self.call("Emulation.setDeviceMetricsOverride", size);
     }
 
     /// Sends a command and waits for its result.
@@ -112,6 +123,7 @@ impl Browser {
         let message: Json = serde_json::from_slice(&bytes).expect("the browser is still running");
         let params = &message["params"];
         match message["method"].as_str() {
+            Some("Page.loadEventFired") => self.has_loaded = true,
             Some("Runtime.exceptionThrown") => {
                 self.errors.push(params["exceptionDetails"].to_string());
             }
@@ -125,8 +137,14 @@ impl Browser {
 
     /// Opens a file and waits until it is loaded.
     pub fn open(&mut self, page: &Path) {
-        self.call("Page.navigate", json!({"url": format!("file://{}", page.display())}));
-        while self.message()["method"] != "Page.loadEventFired" {}
+        // Without the blank page, a URL that differs only in its fragment would load nothing.
+        for url in ["about:blank".to_owned(), format!("file://{}", page.display())] {
+            self.has_loaded = false;
+            self.call("Page.navigate", json!({ "url": url }));
+            while !self.has_loaded {
+                self.message();
+            }
+        }
     }
 
     /// Evaluates an expression, and awaits it if it is a promise.
@@ -140,7 +158,11 @@ impl Browser {
     /// Waits, frame by frame, until an expression is true.
     pub fn wait_for(&mut self, expression: &str) {
         self.eval(&format!(
-            "new Promise((done) => {{ const look = () => ({expression}) ? done(true) : requestAnimationFrame(look); look(); }})"
+            "new Promise((done, fail) => {{
+                setTimeout(() => fail(new Error('it never became true')), {WAIT_MS_MAX});
+                const look = () => ({expression}) ? done(true) : requestAnimationFrame(look);
+                look();
+            }})"
         ));
     }
 }
