@@ -67,6 +67,7 @@ mod members;
 mod observers;
 mod own_networks;
 mod packs;
+mod pages;
 mod pbft;
 mod platforms;
 mod portable;
