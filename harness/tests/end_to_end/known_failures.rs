@@ -169,7 +169,7 @@ fn the_written_file_accepts_a_night_and_a_return_after_a_fix_in_a_library_is_red
         top.split('`').filter(|it| it.starts_with("cp ")).for_each(|it| _ = shell(&scene, it));
     };
     let (bug, once) = ("echo CORRUPT page >&2", "--system system.toml --runs 1");
-    night(bug, "--system system.toml --runs 5", VIOLATION, "/report.html)");
+    night(bug, "--system system.toml --runs 5", VIOLATION, "/report.html#finding-");
     night("", "--system ./system.toml --runs 6", VALID, "| gone: ");
     night(bug, once, VIOLATION, "| back | 100 %, 0 %, now 100 % |");
     night(bug, once, VALID, "| recurring |");

@@ -1,6 +1,7 @@
 //! Writes the reports of a soak or a merge, and the scenario files that they cite.
 
 pub mod acceptance;
+pub mod anchor;
 pub(crate) mod causes;
 pub mod change;
 pub(crate) mod coverage_markdown;

@@ -65,6 +65,9 @@ pub struct Row {
     pub bug_report: Option<PathBuf>,
     /// A kept run with a `report.html`; likewise.
     pub run: Option<PathBuf>,
+    /// The fragment that opens that page on this failure.
+    #[serde(skip)]
+    pub anchor: Option<String>,
 }
 
 /// For each group that is presented under another: that one.

@@ -13,6 +13,7 @@ use cluster::words::plural;
 use judge::triage::comparison::Status;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
+use super::anchor;
 use super::causes::{CauseSummary, Row};
 use super::summary::Summary;
 use crate::soak::tally::Rates;
@@ -84,6 +85,8 @@ pub fn row(cause: &CauseSummary, summary: &Summary, folder: &Path) -> Row {
         .iter()
         .find(|it| it.signature == cause.signature && it.is_known == cause.is_known);
     let relative = |path: PathBuf| path.strip_prefix(folder).unwrap_or(&path).to_owned();
+    let run = group.and_then(|it| it.kept.clone());
+    let run = run.filter(|it| folder.join(it).join(report::FILE_NAME).is_file());
     Row {
         cause: format!("{}{known}", cause.signature.masked()),
         damage: seen::masked(&(cause.damage.clone() + &later)),
@@ -91,9 +94,8 @@ pub fn row(cause: &CauseSummary, summary: &Summary, folder: &Path) -> Row {
         status: format!("{}{evidence}", cause.status.map_or("no earlier soak", Into::into)),
         recent: vec![recent(cause, summary.runs)],
         bug_report: group.and_then(|it| it.issue_page(folder)).map(relative),
-        run: group
-            .and_then(|it| it.kept.clone())
-            .filter(|it| folder.join(it).join(report::FILE_NAME).is_file()),
+        anchor: run.as_ref().and_then(|it| anchor::of(&folder.join(it), &cause.signature)),
+        run,
     }
 }
 
@@ -106,14 +108,18 @@ fn recent(cause: &CauseSummary, runs: u64) -> String {
 
 /// The links are relative to `summary.md`.
 pub fn markdown(rows: &[Row]) -> String {
-    let line = |Row { cause, damage, runs, status, recent, bug_report, run }: &Row| {
+    let line = |Row { cause, damage, runs, status, recent, bug_report, run, anchor }: &Row| {
+        let url =
+            |path: &Path| percent_encode(path.as_os_str().as_bytes(), URL_ESCAPED).to_string();
+        let fragment = anchor.as_ref().map(|it| format!("#{it}")).unwrap_or_default();
         let pages = [
-            ("bug report", bug_report.clone()),
-            (report::FILE_NAME, run.as_ref().map(|it| it.join(report::FILE_NAME))),
+            ("bug report", bug_report.as_deref().map(url)),
+            (
+                report::FILE_NAME,
+                run.as_ref().map(|it| url(&it.join(report::FILE_NAME)) + &fragment),
+            ),
         ];
-        let links = pages.into_iter().filter_map(|(name, path)| {
-            Some(format!("[{name}]({})", percent_encode(path?.as_os_str().as_bytes(), URL_ESCAPED)))
-        });
+        let links = pages.into_iter().filter_map(|(name, url)| Some(format!("[{name}]({})", url?)));
         format!(
             "| {} | {} | {} |\n",
             [cause, damage, runs, status].map(|it| escaped(it)).join(" | "),
