@@ -3,7 +3,7 @@
 //! The verdict, the counterexample and the surrounding messages are plain HTML and SVG, because
 //! some CI servers block scripts. A script adds the timeline of the whole run.
 //!
-//! - [`of_run`] and [`of_history`] render the page, and [`folder`] a list of runs.
+//! - [`of_run`] and [`of_history`] render the page, and [`folder`] the pages of `serve`.
 //!   [`code_coverage`] renders the functions that a run or a soak reached, and [`logs`] state lines.
 //! - [`meaning`] explains each check, and [`diagram`] draws a counterexample for terminals.
 //! - `overview`, `cells` and `activity` collect the timeline's data. `counterexample`, `cycle` and

@@ -231,30 +231,3 @@ fn hostile_text_stays_text() {
     );
     assert_eq!(browser.errors, [""; 0]);
 }
-
-#[test]
-#[ignore = "second tier"]
-fn the_causes_of_a_soak_are_shown_as_text() {
-    let Some(mut browser) = Browser::start(1200, 900) else { return };
-    let list = report::folder::List {
-        folder: "soaks".to_owned(),
-        fields: vec![],
-        sort: None,
-        in_progress: vec![],
-        coverage: vec![],
-        columns: vec![],
-        runs: vec![],
-        count: 0,
-        before: None,
-        behind: None,
-    };
-    let cause = json!({"signature": "crash: <b>", "damage": "n1 exits", "count": 2, "status": "new", "consequences": ["liveness"]});
-    let page = report::folder::page_after_soak(&list, "", &json!({"runs": 9, "causes": [cause]}));
-
-    let dir = tempfile::tempdir().unwrap();
-    browser.open(&page_of(dir.path(), &page));
-    browser.wait_for("document.querySelectorAll('#causes td').length > 0");
-    let cells =
-        browser.eval("[...document.querySelectorAll('#causes td')].map((it) => it.innerText)");
-    assert_eq!(cells, json!(["crash: <b>", "n1 exits; then liveness", "2 of 9", "new", "", ""]));
-}

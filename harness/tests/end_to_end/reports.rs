@@ -87,7 +87,7 @@ fn edn_and_perfetto_exports_are_well_formed() {
 }
 
 /// Sends an HTTP GET, and returns the status code and the whole response.
-fn get(address: &str, path: &str, host: &str) -> (u16, String) {
+pub fn get(address: &str, path: &str, host: &str) -> (u16, String) {
     let mut stream = TcpStream::connect(address).unwrap();
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\n\r\n").unwrap();
     let mut answer = String::new();
@@ -116,7 +116,7 @@ fn the_server_shows_the_folder_and_nothing_else() {
     assert_eq!(status, 200, "{list}");
     let name = scene.only_run("results/runs").file_name().unwrap().to_str().unwrap().to_owned();
     let run = format!("/run/runs/{name}");
-    assert!(list.contains(&format!("href=\"{run}\"")), "{list}");
+    assert!(list.contains(&format!("href=\"{run}#finding-")), "{list}");
     assert!(list.contains("<p class=\"hint\">1 run</p>"), "{list}");
     // The list of runs reflects a run that is moved while the server is running.
     let (here, other) = (scene.path(&format!("results/runs/{name}")), scene.path("results/other"));

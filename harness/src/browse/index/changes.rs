@@ -8,12 +8,11 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::sync_channel;
 
 use rayon::prelude::*;
-use rusqlite::types::Value;
 use rusqlite::{Statement, Transaction, params};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::Progress;
-use super::sources::{Row, Source};
+use super::sources::{Row, Source, seed_value};
 
 /// Runs per batch. A batch is read in parallel.
 const BATCH_RUNS: usize = 256;
@@ -128,7 +127,8 @@ impl<'a> Writer<'a> {
     fn new(db: &'a Transaction<'_>, last: Option<i64>) -> rusqlite::Result<Writer<'a>> {
         Ok(Writer {
             add_run: db.prepare(
-                "INSERT INTO runs VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+                "INSERT INTO runs VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, \
+                 ?, ?, ?)",
             )?,
             add_source: db.prepare(
                 "INSERT OR REPLACE INTO sources (number, path, stamp, read) VALUES (?, ?, ?, ?)",
@@ -180,9 +180,6 @@ impl<'a> Writer<'a> {
     }
 
     fn add_run(&mut self, row: &Row, source: i64) -> rusqlite::Result<()> {
-        // SQLite's integers are signed.
-        let seed =
-            i64::try_from(row.seed).map_or_else(|_| Value::from(row.seed.to_string()), Value::from);
         self.add_run.execute(params![
             row.id,
             row.time,
@@ -197,7 +194,7 @@ impl<'a> Writer<'a> {
             row.workload,
             row.faults,
             row.bugs,
-            seed,
+            seed_value(row.seed),
             row.verdict,
             row.violated,
             row.undecided,
@@ -207,6 +204,9 @@ impl<'a> Writer<'a> {
             row.outage_ms,
             row.ok_per_second,
             source,
+            row.injected,
+            row.signatures,
+            row.is_repeatable,
         ])?;
         Ok(())
     }

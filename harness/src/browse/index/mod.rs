@@ -4,6 +4,8 @@
 //! damaged file is rebuilt, so writes need not be durable.
 
 mod changes;
+pub mod choices;
+pub mod selection;
 mod sources;
 
 use std::path::{Path, PathBuf};
@@ -15,7 +17,7 @@ use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::types::ValueRef;
 use serde_json::{Value as Json, json};
 
-pub use sources::Source;
+pub use sources::{Source, Summarised, time};
 
 /// The index's file within a folder of runs.
 pub const FILE: &str = "whitewater-index.sqlite";
@@ -24,7 +26,7 @@ pub const FILE: &str = "whitewater-index.sqlite";
 const APPLICATION: i64 = 0x7777_6978;
 
 /// The schema version. A file of another version is rebuilt.
-const TABLES_VERSION: i64 = 2;
+const TABLES_VERSION: i64 = 3;
 
 /// How long to wait for another process's write lock.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,9 +37,10 @@ const TABLES: &str = "
         id TEXT, time TEXT, soak TEXT, number INTEGER, cell TEXT, path TEXT,
         system TEXT, version TEXT, mode TEXT, nodes INTEGER, workload TEXT, faults TEXT, bugs TEXT,
         seed, verdict TEXT, violated TEXT, undecided TEXT, reason TEXT,
-        ok INTEGER, p99_ms REAL, outage_ms REAL, ok_per_second REAL, source INTEGER
+        ok INTEGER, p99_ms REAL, outage_ms REAL, ok_per_second REAL, source INTEGER,
+        injected TEXT, signatures TEXT, repeatable INTEGER
     );
-    CREATE INDEX runs_by_source ON runs (source);
+    CREATE INDEX runs_by_source ON runs (source, time);
     CREATE INDEX runs_by_time ON runs (time);
     CREATE TABLE sources (number INTEGER PRIMARY KEY, path TEXT UNIQUE, stamp TEXT, read INTEGER);
     CREATE VIEW nights AS
@@ -63,6 +66,8 @@ pub struct Found {
     folder: PathBuf,
     /// Sorted by name.
     pub sources: Vec<Source>,
+    /// The directories with a soak's plan or summary, sorted by name.
+    pub soaks: Vec<Summarised>,
 }
 
 impl Found {
@@ -71,9 +76,10 @@ impl Found {
     /// # Errors
     /// There is no such folder.
     pub fn in_folder(named: &Path) -> Result<Found, String> {
-        let folder = named.canonicalize();
-        let found =
-            folder.and_then(|folder| Ok(Found { sources: sources::find(&folder)?, folder }));
+        let found = named.canonicalize().and_then(|folder| {
+            let (sources, soaks) = sources::find(&folder)?;
+            Ok(Found { folder, sources, soaks })
+        });
         found.map_err(|error| format!("{}: {error}", results::shown(named)))
     }
 }
@@ -141,6 +147,10 @@ impl Index {
         progress: &Progress,
     ) -> rusqlite::Result<Index> {
         db.busy_timeout(BUSY_TIMEOUT)?;
+        // A spill takes the exclusive lock, which would block the viewer until the update ends.
+        db.pragma_update(None, "cache_spill", false)?;
+        selection::add_functions(&db)?;
+
         let changes = db.transaction_with_behavior(rusqlite::TransactionBehavior::Immediate)?;
         let number = |pragma| changes.query_row(pragma, [], |row| row.get::<_, i64>(0));
         let tables = number("SELECT count(*) FROM sqlite_schema")?;
@@ -179,20 +189,6 @@ impl Index {
     /// # Errors
     /// SQLite's error message.
     pub fn ask(&self, question: &str) -> Result<Table, String> {
-        let mut rows = Vec::new();
-        let columns = self.each(question, |row| rows.push(row))?;
-        Ok(Table { columns, rows })
-    }
-
-    /// Streams the rows of a query, and returns the column names.
-    ///
-    /// # Errors
-    /// As for [`Index::ask`].
-    pub fn each(
-        &self,
-        question: &str,
-        mut take: impl FnMut(Vec<Json>),
-    ) -> Result<Vec<String>, String> {
         let text = |error: rusqlite::Error| match error {
             rusqlite::Error::SqlInputError { msg, .. } => msg,
             other => other.to_string(),
@@ -200,11 +196,17 @@ impl Index {
         let mut statement = self.db.prepare(question).map_err(text)?;
         let columns: Vec<String> = statement.column_names().map(str::to_owned).collect();
         let mut found = statement.query([]).map_err(text)?;
+        let mut rows = Vec::new();
         while let Some(row) = found.next().map_err(text)? {
             let value = |at| row.get_ref(at).map(to_json).map_err(text);
-            take((0..columns.len()).map(value).collect::<Result<_, _>>()?);
+            rows.push((0..columns.len()).map(value).collect::<Result<_, _>>()?);
         }
-        Ok(columns)
+        Ok(Table { columns, rows })
+    }
+
+    /// Whether the file still has this version's schema. Another version may have rebuilt it.
+    pub fn is_current(&self) -> bool {
+        self.ask("SELECT repeatable FROM runs LIMIT 1").is_ok()
     }
 }
 

@@ -10,11 +10,14 @@ use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
 use cluster::secrets::seen;
+use judge::triage::finding::StoredFinding;
 use results::manifest::RunSummary;
 use results::{RunId, RunVerdict, Settings};
+use rusqlite::types::Value;
 use rustc_hash::FxHashSet;
 use search::run::RunResult;
 use search::soak::plan::Plan;
+use search::soak::reports::repeat::is_repeatable;
 use search::soak::schedule::observe::{self, Place, Thresholds};
 use search::soak::store::log::{self, Line, Record};
 
@@ -49,6 +52,23 @@ pub struct Row {
     pub p99_ms: Option<f64>,
     pub outage_ms: Option<f64>,
     pub ok_per_second: Option<f64>,
+    /// The faults that were injected; `None` if the record does not count them.
+    pub injected: Option<String>,
+    /// The signatures of its findings, one per line, because a signature may contain commas.
+    pub signatures: String,
+    /// Whether its scenario is known.
+    pub is_repeatable: bool,
+}
+
+/// A directory that has the plan or the summary of a soak. A merge, and a soak that could not start,
+/// have no plan.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Summarised {
+    /// Its path within the folder.
+    pub name: String,
+    pub has_plan: bool,
+    /// The size and mtime of its summary.
+    stamp: String,
 }
 
 /// The directory of a run or a soak.
@@ -58,6 +78,8 @@ pub struct Source {
     pub name: String,
     path: PathBuf,
     pub is_soak: bool,
+    /// Whether it is a run that has no verdict yet.
+    pub is_unjudged: bool,
     /// False if it is reached through a symlink that leaves the folder.
     pub is_inside: bool,
     /// The sizes and mtimes of its files. A change invalidates its rows.
@@ -66,17 +88,19 @@ pub struct Source {
     length: u64,
 }
 
-/// All sources below a folder, sorted. The runs that a soak kept are part of that soak.
+/// All sources below a folder, and the soaks inside it, each sorted. The runs that a soak kept are
+/// part of that soak.
 ///
 /// # Errors
 /// The folder cannot be read. Unreadable entries below it are skipped.
-pub fn find(folder: &Path) -> io::Result<Vec<Source>> {
+pub fn find(folder: &Path) -> io::Result<(Vec<Source>, Vec<Summarised>)> {
     fs::read_dir(folder)?;
     let root = folder.canonicalize()?;
     let mut search = Search {
         folder,
         root: &root,
         found: Vec::new(),
+        soaks: Vec::new(),
         links: Vec::new(),
         seen: FxHashSet::default(),
     };
@@ -92,7 +116,8 @@ pub fn find(folder: &Path) -> io::Result<Vec<Source>> {
         }
     }
     search.found.sort_by(|a, b| a.name.cmp(&b.name));
-    Ok(search.found)
+    search.soaks.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok((search.found, search.soaks))
 }
 
 struct Search<'a> {
@@ -100,6 +125,7 @@ struct Search<'a> {
     /// The canonical path of the folder.
     root: &'a Path,
     found: Vec<Source>,
+    soaks: Vec<Summarised>,
     links: Vec<PathBuf>,
     /// Canonical paths of the visited directories.
     seen: FxHashSet<PathBuf>,
@@ -114,21 +140,28 @@ impl Search<'_> {
         }
         let file = |name: &str| fs::metadata(path.join(name)).ok().filter(Metadata::is_file);
         let (plan, run) = (file("plan.json"), file("run.json"));
-        if plan.is_some() || run.is_some() {
-            let name = path.strip_prefix(self.folder).unwrap_or(&path);
-            // Names that are not UTF-8 must stay distinct.
-            let name = name.to_str().map_or_else(|| format!("{name:?}"), str::to_owned);
-            let is_soak = plan.is_some();
+        let is_soak = plan.is_some();
+        let name = path.strip_prefix(self.folder).unwrap_or(&path);
+        // Names that are not UTF-8 must stay distinct.
+        let name = name.to_str().map_or_else(|| format!("{name:?}"), str::to_owned);
+
+        let summary = if run.is_none() { file("summary.json") } else { None };
+        if is_inside && (is_soak || summary.is_some()) {
+            let stamp = stamp(summary.as_ref());
+            self.soaks.push(Summarised { name: name.clone(), has_plan: is_soak, stamp });
+        }
+
+        if is_soak || run.is_some() {
+            let verdict = file("verdict.json");
+            let is_unjudged = !is_soak && verdict.is_none();
             let (stamp, length) = match is_soak {
                 true => (stamp(plan.as_ref()), file("runs.jsonl").map_or(0, |log| log.len())),
-                false => {
-                    let verdict = file("verdict.json");
-                    (format!("{}, {}", stamp(run.as_ref()), stamp(verdict.as_ref())), 0)
-                }
+                false => (format!("{}, {}", stamp(run.as_ref()), stamp(verdict.as_ref())), 0),
             };
-            self.found.push(Source { name, path, is_soak, is_inside, stamp, length });
+            self.found.push(Source { name, path, is_soak, is_unjudged, is_inside, stamp, length });
             return;
         }
+
         let Ok(entries) = fs::read_dir(&path) else { return };
         for entry in entries.flatten().filter(|_| depth > 0) {
             match entry.file_type() {
@@ -230,17 +263,25 @@ impl Source {
             experiment: None,
             ended_unix_ms: began_ms,
         };
+
+        let mut findings = Vec::new();
         if verdict.verdict != results::Overall::Valid
             && let Ok(run) = results::RunDir::open(&self.path)
         {
             seen::add_run(&run);
+            // Signatures are part of the evidence, which is slow to read.
+            let whole = RunVerdict::read(&run.verdict()).map_err(text)?;
+            findings = search::known::findings::read(&whole, None);
+            findings.extend(judge::Suspicion::all(&whole).into_iter().map(Into::into));
         }
+
         let judged = RunResult::Judged(Box::new(verdict));
         let record = observe::record(place, &judged, Thresholds::default());
         Ok(Some(Row {
             id,
             time: time(began_ms),
             path: Some(self.name.clone()),
+            signatures: signatures(&findings),
             ..row(&manifest.scenario, record)
         }))
     }
@@ -248,6 +289,9 @@ impl Source {
 
 fn row(scenario: &Settings, record: Record) -> Row {
     Row {
+        injected: record.faults.as_ref().map(|it| Vec::from_iter(it.keys().cloned()).join(",")),
+        signatures: signatures(record.causes.iter().chain(&record.suspicions)),
+        is_repeatable: is_repeatable(&record),
         system: scenario.system.clone(),
         version: record.system,
         mode: scenario.mode.to_string(),
@@ -268,8 +312,20 @@ fn row(scenario: &Settings, record: Record) -> Row {
     }
 }
 
+/// The distinct signatures, as reports print them.
+fn signatures<'a>(findings: impl IntoIterator<Item = &'a StoredFinding>) -> String {
+    let mut distinct = FxHashSet::default();
+    let all = findings.into_iter().map(|it| it.signature.masked().to_string().replace('\n', " "));
+    Vec::from_iter(all.filter(|it| distinct.insert(it.clone()))).join("\n")
+}
+
+/// A seed as the index stores it. SQLite's integers are signed, so a large one is text.
+pub fn seed_value(seed: u64) -> Value {
+    i64::try_from(seed).map_or_else(|_| Value::from(seed.to_string()), Value::from)
+}
+
 /// Formats Unix time in milliseconds as `2026-11-22 14:25:01.123`.
-fn time(unix_ms: u64) -> String {
+pub fn time(unix_ms: u64) -> String {
     let id = RunId::new(unix_ms, 0);
     let digits = id.as_str();
     format!(

@@ -1,14 +1,20 @@
-//! A small web server that shows the runs in a folder.
+//! A small web server that shows the runs and soaks in a folder.
 //!
 //! It writes only the index of runs. There is no authentication: it listens on loopback by default,
 //! and `guard` rejects DNS rebinding.
 
+mod address;
+mod catalog;
+mod files;
 mod guard;
-mod runs;
-mod table;
+mod listing;
+mod response;
+mod run_pages;
+mod soak_pages;
+mod summary;
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -22,8 +28,11 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::index::{Found, Progress};
+use address::{Address, Query};
+use catalog::Catalog;
+use files::Folder;
 use guard::Guard;
-use table::Table;
+use response::Page;
 
 /// The pause between scans of the folder is at least `FRESH`, and at least `REST` times the
 /// duration of the last scan.
@@ -46,25 +55,12 @@ const HEADERS: [(HeaderName, &str); 5] = [
     (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
 ];
 
-/// A response: its status, its page, and an optional refresh interval in seconds.
-pub struct Page {
-    status: StatusCode,
-    text: String,
-    again_after: Option<u32>,
-}
+/// The runs and soaks of the folder, or the error of indexing them.
+type Known = Result<Arc<Catalog>, String>;
 
-impl Page {
-    fn of(status: StatusCode, text: String) -> Page {
-        Page { status, text, again_after: None }
-    }
-}
-
-/// The runs of the folder, or the error of indexing them.
-type Known = Result<Arc<Table>, String>;
-
-/// The served folder and its cached list of runs.
+/// The served folder and its last scan.
 pub struct Server {
-    folder: PathBuf,
+    folder: Folder,
     /// `None` until the folder has been read for the first time.
     known: watch::Sender<Option<Known>>,
     progress: Progress,
@@ -77,8 +73,7 @@ impl Server {
     /// # Errors
     /// There is no such folder.
     pub fn new(folder: &Path, address: SocketAddr) -> Result<Server, String> {
-        let real = folder.canonicalize().and_then(|real| std::fs::read_dir(&real).map(|_| real));
-        let folder = real.map_err(|error| format!("{}: {error}", results::shown(folder)))?;
+        let folder = Folder::open(folder)?;
         let (known, _) = watch::channel(None);
         Ok(Server { folder, known, progress: Progress::default(), guard: Guard::new(address) })
     }
@@ -121,69 +116,76 @@ impl Server {
 
     /// Scans the folder, indexes the changes since the scan `last`, and returns the new scan.
     fn look(&self, last: Option<Found>) -> Option<Found> {
-        let found = Found::in_folder(&self.folder);
-        if found.as_ref().ok() == last.as_ref() && last.is_some() {
+        let found = Found::in_folder(self.folder.path());
+        let is_current = matches!(&*self.known.borrow(), Some(Ok(it)) if it.index().is_current());
+        if is_current && found.as_ref().ok() == last.as_ref() && last.is_some() {
             return last;
         }
-        let table = found.as_ref().map_err(String::clone);
-        let table = table.and_then(|found| Table::of(found, &self.progress).map(Arc::new));
+
+        let catalog = found.as_ref().map_err(String::clone);
+        let catalog = catalog.and_then(|it| Catalog::of(&self.folder, it, &self.progress));
         // If indexing failed, do not return this scan, so that the next scan indexes the folder
         // again.
-        let is_read = table.is_ok();
-        self.known.send_replace(Some(table));
+        let is_read = catalog.is_ok();
+        self.known.send_replace(Some(catalog.map(Arc::new)));
         found.ok().filter(|_| is_read)
     }
 
-    /// The table of runs, or else a progress or error page.
-    async fn table(&self) -> Result<Arc<Table>, Page> {
+    /// The catalog, or else a progress or error page.
+    async fn catalog(&self) -> Result<Arc<Catalog>, Page> {
         let mut known = self.known.subscribe();
         let read = tokio::time::timeout(FIRST_INDEX, known.wait_for(Option::is_some)).await;
         match read.ok().and_then(Result::ok).and_then(|known| known.clone()) {
-            Some(Ok(table)) => Ok(table),
-            Some(Err(why)) => {
-                Err(Page::of(StatusCode::INTERNAL_SERVER_ERROR, report::folder::message(&why)))
-            }
+            Some(known) => known.map_err(|why| Page::failure(&why)),
             None => {
-                let folder = results::shown(&self.folder);
+                let folder = results::shown(self.folder.path());
                 let text = match self.progress.now() {
                     (_, 0) => format!("Looking for runs in {folder}."),
                     (read, all) => format!("Indexing the runs in {folder}: {read} of {all}."),
                 };
-                let text = report::folder::message(&text);
-                Err(Page { status: StatusCode::OK, text, again_after: Some(AGAIN_S) })
+                Err(Page { again_after: Some(AGAIN_S), ..Page::message(StatusCode::OK, &text) })
             }
         }
     }
 
-    /// The page for a URL.
-    async fn asked(self: Arc<Self>, address: &Uri) -> Page {
-        let path = address.path().to_owned();
-        let query = address.query().unwrap_or_default().to_owned();
-        // A run's report does not need the index.
-        let table = match path == "/" {
-            true => self.table().await,
-            false => Ok(Arc::default()),
-        };
-        let table = match table {
-            Ok(table) => table,
-            Err(page) => return page,
-        };
-        let page = tokio::task::spawn_blocking(move || self.page(&path, &query, &table)).await;
-        page.unwrap_or_else(|_| {
-            let text = report::folder::message("Cannot render this page.");
-            Page::of(StatusCode::INTERNAL_SERVER_ERROR, text)
-        })
+    /// The page for a URL. An error is a page too.
+    async fn page(&self, url: &Uri) -> Result<Page, Page> {
+        let address = Address::parse(url.path()).ok_or_else(|| Page::missing("such page"))?;
+        let query = Query::parse(url.query().unwrap_or_default());
+        let folder = self.folder.clone();
+
+        // The pages of single files do not wait for the index.
+        match address {
+            Address::Run(run) => blocking(move || run_pages::report(&folder, &run)).await,
+            Address::Markdown(file) => blocking(move || soak_pages::markdown(&folder, &file)).await,
+            Address::Coverage(soak) => blocking(move || soak_pages::coverage(&folder, &soak)).await,
+            Address::Front => self.indexed(move |it| soak_pages::front(it, &query)).await,
+            Address::Soaks => self.indexed(|it| Ok(soak_pages::all(it))).await,
+            Address::Soak(soak) => self.indexed(move |it| soak_pages::one(it, &soak, &query)).await,
+            Address::Record(soak) => {
+                self.indexed(move |it| run_pages::record(it, &soak, &query)).await
+            }
+        }
+    }
+
+    /// Renders a page that needs the catalog.
+    async fn indexed(
+        &self,
+        render: impl FnOnce(&Catalog) -> Result<Page, Page> + Send + 'static,
+    ) -> Result<Page, Page> {
+        let catalog = self.catalog().await?;
+        blocking(move || render(&catalog)).await
     }
 
     async fn answer(self: Arc<Self>, request: &Request<Incoming>) -> Response<Full<Bytes>> {
         let page = match self.guard.refuses(request.headers()) {
-            Some(why) => Page::of(StatusCode::FORBIDDEN, report::folder::message(why)),
+            Some(why) => Page::message(StatusCode::FORBIDDEN, why),
             None if request.method() != Method::GET && request.method() != Method::HEAD => {
-                let text = "This server is read-only.";
-                Page::of(StatusCode::METHOD_NOT_ALLOWED, report::folder::message(text))
+                Page::message(StatusCode::METHOD_NOT_ALLOWED, "This server is read-only.")
             }
-            None => self.asked(request.uri()).await,
+            None => self.page(request.uri()).await.unwrap_or_else(|page| page),
         };
+
         let mut response = Response::new(Full::new(Bytes::from(page.text)));
         *response.status_mut() = page.status;
         let headers = response.headers_mut();
@@ -196,6 +198,14 @@ impl Server {
         }
         response
     }
+}
+
+/// Renders a page on a thread that may wait for files.
+async fn blocking(
+    render: impl FnOnce() -> Result<Page, Page> + Send + 'static,
+) -> Result<Page, Page> {
+    let rendered = tokio::task::spawn_blocking(render).await;
+    rendered.map_err(|_| Page::failure("Cannot render this page."))?
 }
 
 struct AbortOnDrop(tokio::task::JoinHandle<()>);

@@ -9,7 +9,17 @@ use results::{PartialSettings, RunDir};
 use super::summary::{GroupSummary, State, Summary};
 use crate::run::symptom::Moment;
 use crate::soak::plan::Plan;
-use crate::soak::store::log::{self, Line};
+use crate::soak::store::log::{self, Line, Record};
+
+/// Whether the log determines the run's scenario.
+pub fn is_repeatable(record: &Record) -> bool {
+    !record.is_steered || record.origin.is_some()
+}
+
+/// The command that repeats the run with this seed of the soak in the directory `soak`.
+pub fn seed_command(soak: &str, seed: impl std::fmt::Display) -> String {
+    format!("whitewater run {} --seed {seed}", quoted(soak))
+}
 
 /// The scenario of the run with this seed, in one of the `soaks` at or below `folder`.
 ///
@@ -21,8 +31,8 @@ pub fn scenario(folder: &Path, soaks: &[PathBuf], seed: u64) -> Result<PartialSe
         let plan = Plan::read(&soak.join("plan.json"))?;
         log::read(&soak.join("runs.jsonl"), |line| match line {
             Line::Run(record) if record.seed == seed && plan.has(&record) => {
-                let is_known = !record.is_steered || record.origin.is_some();
-                found.push(is_known.then(|| record.origin().of(&plan.scenario(record.cell))));
+                let scenario = || record.origin().of(&plan.scenario(record.cell));
+                found.push(is_repeatable(&record).then(scenario));
             }
             _ => {}
         })?;
@@ -43,7 +53,7 @@ pub fn scenario(folder: &Path, soaks: &[PathBuf], seed: u64) -> Result<PartialSe
 /// The command that repeats a group's last listed run.
 pub fn run_command(summary: &Summary, group: &GroupSummary, folder: &Path) -> Option<String> {
     let soak = if summary.state == State::Merged { "SHARDS".to_owned() } else { shown(folder) };
-    Some(format!("whitewater run {} --seed {}", quoted(&soak), group.seeds.last()?))
+    Some(seed_command(&soak, group.seeds.last()?))
 }
 
 /// The command that stops a group's kept run just before its first symptom.
