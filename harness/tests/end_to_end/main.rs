@@ -101,6 +101,7 @@ mod transactions;
 #[cfg(target_arch = "x86_64")]
 mod unmodified;
 mod verdicts;
+mod viewer;
 #[cfg(target_arch = "x86_64")]
 mod waste;
 mod ways_in;
