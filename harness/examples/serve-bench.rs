@@ -1,8 +1,8 @@
 //! Measures the page latency of `whitewater serve` on a directory with many runs.
 //!
-//! `cargo run --release -p whitewater --example serve-bench [RUNS] [FOLDER]` fills FOLDER with RUNS
-//! small runs (default 100,000) unless it exists, serves it, and requests each kind of page.
-//! Without FOLDER it uses a temporary directory and removes it afterwards.
+//! `cargo run --release -p whitewater --example serve-bench [RUNS] [FOLDER]` fills FOLDER with a
+//! soak of RUNS runs (default 100,000) and a run directory for every 50 of them, unless it exists.
+//! It serves FOLDER, and requests each kind of page. Without FOLDER it uses a temporary directory.
 //!
 //! The CPU time includes both server and client, and is independent of the machine's load.
 
@@ -15,15 +15,27 @@ use std::time::Instant;
 
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeVal;
+use results::Overall;
+use search::soak::plan::Shard;
+use search::soak::store::log::{FaultTally, Line, Record, RunLog};
+use search::soak::testing::{failed, plan, record};
 use serde_json::{Value as Json, json};
 use walkdir::WalkDir;
 use whitewater::browse::serve::Server;
 
 /// Requests for each kind of page.
-const REQUESTS: usize = 40;
+const REQUESTS: usize = 12;
+/// Most runs of a large folder are only lines of a soak's log.
+const RUNS_PER_DIRECTORY: u64 = 50;
 /// The number of distinct verdict files. Many runs share each.
 const VERDICTS: usize = 400;
 const SYSTEMS: [&str; 6] = ["raft", "etcd", "zookeeper", "consul", "tikv", "nats"];
+/// A run of the soak has about two thirds of these faults.
+const FAULTS: &str = "client-links-block client-links-delay client-links-drop client-links-replay \
+    clock-drift clock-jump damage-one delay-all delay-node delay-one-way drop-all drop-half drop-node \
+    duplicate-all kill-all kill-majority kill-minority kill-one membership-churn membership-remove \
+    partition-bridge partition-halves partition-leader partition-one pause-one reorder-all transfer-leader";
+const SOAK: &str = "soak";
 /// The only run with complete records. The benchmark requests its page.
 const WHOLE: &str = "whole";
 const SECOND_NS: u64 = 1_000_000_000;
@@ -34,7 +46,8 @@ fn main() {
     let temporary = tempfile::tempdir().unwrap();
     let folder = arguments.next().map_or_else(|| temporary.path().to_owned(), PathBuf::from);
     if !folder.join(WHOLE).exists() {
-        make_runs(&folder, runs);
+        make_soak(&folder.join(SOAK), runs);
+        make_runs(&folder, runs / RUNS_PER_DIRECTORY);
     }
     for entry in fs::read_dir(&folder).unwrap().flatten() {
         if entry.file_type().unwrap().is_file() {
@@ -51,7 +64,7 @@ fn main() {
         let mut page = get(address, "/");
         let answered = began.elapsed().as_secs_f64();
         // The server shows a progress page until it has indexed all runs.
-        while !page.contains("<table>") {
+        while !page.contains("<table") {
             page = get(address, "/");
         }
         println!(
@@ -76,7 +89,7 @@ fn cpu_ms() -> f64 {
 fn measure(address: SocketAddr, runs: u64) {
     println!("{:24} {:>8} {:>8} {:>10}", "page, in ms", "median", "worst", "processor");
     let seed = |at: usize| (at as u64 * 7_919) % runs;
-    let pages: [(&str, &dyn Fn(usize) -> String); 13] = [
+    let pages: [(&str, &dyn Fn(usize) -> String); 19] = [
         ("first page", &|_| "/".to_owned()),
         ("deep page", &|at| {
             format!("/?page={}", (at as u64 + 1) * runs / 100 / (REQUESTS as u64 + 1))
@@ -84,15 +97,23 @@ fn measure(address: SocketAddr, runs: u64) {
         ("verdict", &|at| format!("/?verdict={}", ["violation", "valid", "unknown"][at % 3])),
         ("system", &|at| format!("/?system={}", SYSTEMS[at % SYSTEMS.len()])),
         ("fault", &|at| format!("/?fault={}", ["kill", "partition"][at % 2])),
+        ("fault that is nowhere", &|_| "/?fault=disk".to_owned()),
+        ("signature", &|_| "/?finding=linearizable:+stale-read".to_owned()),
         ("check", &|at| format!("/?finding={}", ["linearizable", "liveness"][at % 2])),
         ("seed", &|at| format!("/?seed={}", seed(at))),
         ("time", &|at| format!("/?from=2026-12-{:02}T00:00&to=2026-12-31T00:00", at % 28 + 1)),
         ("text in a reason", &|at| format!("/?text=STALE+{}", at % 10)),
         ("text that is nowhere", &|at| format!("/?text=nowhere{at}")),
         ("sorted", &|at| format!("/?sort={}", ["-seed", "system", "time", "version"][at % 4])),
+        ("sorted, deep", &|at| {
+            format!("/?sort={}&page={}", ["-seed", "system", "version"][at % 3], runs / 200)
+        }),
         ("several, sorted, deep", &|at| {
             format!("/?verdict=violation&fault=kill&text=stale&sort=-seed&page={at}")
         }),
+        ("a soak's page", &|_| format!("/soak/{SOAK}")),
+        ("a soak's page, fault", &|_| format!("/soak/{SOAK}?fault=partition")),
+        ("a run that was not kept", &|at| format!("/record/{SOAK}?run={}", seed(at))),
         ("a run's page", &|_| format!("/run/{WHOLE}")),
     ];
     for (name, path) in pages {
@@ -117,6 +138,41 @@ fn get(address: SocketAddr, path: &str) -> String {
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();
     answer
+}
+
+fn make_soak(soak: &Path, runs: u64) {
+    let mut plan = plan(SYSTEMS.len(), Some(runs), Shard::WHOLE);
+    for (cell, system) in plan.cells.iter_mut().zip(SYSTEMS) {
+        system.clone_into(&mut cell.scenario.system);
+    }
+    fs::create_dir_all(soak).unwrap();
+    plan.write(&soak.join("plan.json")).unwrap();
+
+    let mut log = RunLog::open(&soak.join("runs.jsonl")).unwrap();
+    for run in 0..runs {
+        let draws = blake3::hash(&run.to_le_bytes());
+        let faults = FAULTS.split(' ').zip(draws.as_bytes()).filter(|(_, draw)| **draw % 3 > 0);
+        let once = FaultTally { injected: 1, effective: 1 };
+        let record = match run % 10 {
+            0 => Record {
+                reason: format!("a stale read of key k{run}"),
+                ..failed(run, &["linearizable: stale-read"])
+            },
+            _ => record(run, Overall::Valid, &[]),
+        };
+        let record = Record {
+            cell: run as usize % SYSTEMS.len(),
+            faults: Some(faults.map(|(name, _)| (name.to_owned(), once)).collect()),
+            ended_unix_ms: time_ns(run) / 1_000_000,
+            ..record
+        };
+        log.add(&Line::Run(record)).unwrap();
+    }
+}
+
+/// A run every 26 seconds: 100,000 take a month.
+fn time_ns(run: u64) -> u64 {
+    (1_796_000_000 + run * 26) * SECOND_NS
 }
 
 /// Records one run, and clones its manifest with other seeds, systems and times.
@@ -144,11 +200,8 @@ fn make_runs(folder: &Path, runs: u64) {
         let directory = folder.join(format!("runs/{:03}/run-{run:07}", run / 1_000));
         fs::create_dir_all(&directory).unwrap();
         manifest["seed"] = json!(run);
-        // A run every 26 seconds: 100,000 take a month.
-        manifest["started_at_unix_ns"] = json!(1_796_000_000 * SECOND_NS + run * 26 * SECOND_NS);
+        manifest["started_at_unix_ns"] = json!(time_ns(run * RUNS_PER_DIRECTORY));
         manifest["scenario"]["system"] = json!(SYSTEMS[run as usize % SYSTEMS.len()]);
-        let fault = ["kill", "partition"][run as usize % 2];
-        manifest["scenario"]["faults"] = json!([fault]);
         fs::write(directory.join("run.json"), manifest.to_string()).unwrap();
         let verdict = verdict_file(run as usize % VERDICTS);
         fs::hard_link(verdict, directory.join("verdict.json")).unwrap();
