@@ -86,9 +86,13 @@ impl Reads {
 
     /// The effect of an operation of which only the name is known.
     pub fn effect_of_kind(&self, f: &str) -> Effect {
+        let is_conditional = CONDITIONAL_WRITES.iter().any(|it| it.eq_ignore_ascii_case(f));
+        // `get-balance` probably reads, and `get-and-set` writes. Neither may make a run valid.
+        let is_named_like_read = f.split(['-', '_']).any(|word| self.has(word));
+
         if self.has(f) {
             Effect::Read
-        } else if CONDITIONAL_WRITES.iter().any(|it| it.eq_ignore_ascii_case(f)) {
+        } else if is_conditional || is_named_like_read {
             Effect::MayWrite
         } else {
             Effect::Write
@@ -97,5 +101,17 @@ impl Reads {
 
     fn has(&self, f: &str) -> bool {
         self.0.iter().any(|it| it.eq_ignore_ascii_case(f))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_undeclared_operation_writes_but_its_name_may_leave_that_unproven() {
+        let effects = ["get", "get-balance", "read_all", "fetch-add"]
+            .map(|it| Reads::default().effect_of_kind(it));
+        assert_eq!(effects, [Effect::Read, Effect::MayWrite, Effect::MayWrite, Effect::Write]);
     }
 }

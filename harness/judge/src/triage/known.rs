@@ -106,19 +106,24 @@ struct FileEntry {
     until: Day,
 }
 
+/// Earlier versions counted these reads as writes, and so wrote them into `needs`.
+const FORMER_WRITES: [&str; 7] =
+    ["committed", "contains", "echo", "list", "poll", "query", "select"];
+
 impl From<FileEntry> for KnownFailure {
     fn from(entry: FileEntry) -> KnownFailure {
         let FileEntry {
             signature,
             may_violate,
             contains,
-            needs,
+            mut needs,
             rate,
             returns,
             only,
             reason,
             until,
         } = entry;
+        needs.operations.retain(|it| !FORMER_WRITES.contains(&it.as_str()));
         let pattern = FailurePattern { shown_by: Vec::from_iter(signature), may_violate, contains };
         KnownFailure {
             pattern,

@@ -193,3 +193,11 @@ fn every_finding_must_have_the_text_and_the_steps_of_an_entry() {
     let sets = ["g-set: lost", "g-set: invented"].map(|it| finding(it, ""));
     assert_eq!([&sets[..1], &sets].map(|it| accept(&known, it, "").entry), [Some(3), None]);
 }
+
+#[test]
+fn an_earlier_entry_may_need_a_poll() {
+    let text = "[[failure]]\nsignature = 'a'\nneeds.operations = ['send', 'poll']\nreason = 'r'\nuntil = 2099-01-01";
+    let known = Known::parse(text, Path::new("known.toml")).unwrap();
+
+    assert_eq!(known.failure[0].needs.operations, ["send"]);
+}
