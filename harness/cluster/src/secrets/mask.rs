@@ -31,9 +31,10 @@ pub const FILLER: u8 = b'*';
 const ESCAPE_DEPTH: usize = 3;
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 const ELLIPSES: [&str; 3] = ["…", " …", "..."];
-/// A signature is cut without an ellipsis. This much of a secret is masked before one of these ends.
+/// Signatures and log lines are cut without an ellipsis. This much of a secret is masked before one
+/// of these ends, which include a report's full stop and the `&` of an escaped quote.
 const CUT_BYTES_MIN: usize = 12;
-const ENDS: &[u8] = b"\n\"'`]<";
+const ENDS: &[u8] = b"\n\"'`]<.&";
 /// What may stand between a name and its value.
 const SEPARATORS: [&str; 13] =
     [" ", "\n", r"\x09", "\t", "=", ":", ",", "\"", "'", "\\", ">", "&quot;", "&apos;"];

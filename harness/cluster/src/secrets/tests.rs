@@ -191,6 +191,14 @@ proptest! {
 }
 
 #[test]
+fn a_secret_at_the_end_of_a_cut_line_is_masked_before_a_full_stop_or_an_escaped_quote() {
+    let mask = mask_of("TOKEN", "QQQQQQQQ-QQQQQQQ-ZZ");
+    for text in ["panic: QQQQQQQQ-QQQQQQQ.", "panic: QQQQQQQQ-QQQQQQQ&quot;,"] {
+        assert!(!mask.text(text).contains('Q'), "{}", mask.text(text));
+    }
+}
+
+#[test]
 fn our_own_words_and_paths_are_not_masked() {
     let scenario = "client = 0 # DB_PASSWORD=client";
     assert_eq!(mask_of("DB_PASSWORD", "client").text(scenario), "client = 0 # DB_PASSWORD=OMITTED");
