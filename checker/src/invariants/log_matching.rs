@@ -145,8 +145,14 @@ impl LogMatching {
     }
 }
 
-fn two_entries(idx: u64, term: u64, holders: &str) -> String {
-    format!("index {idx} of term {term} has two different entries, in the logs of {holders}")
+fn two_entries(idx: u64, term: u64, mut holders: Vec<String>) -> String {
+    let count = holders.len();
+    holders.dedup();
+    let place = match &holders[..] {
+        [node] if count > 1 => format!("the log of {node}, one after the other"),
+        _ => format!("the logs of {}", list(holders)),
+    };
+    format!("index {idx} of term {term} has two different entries, in {place}")
 }
 
 fn violation(
@@ -176,8 +182,8 @@ fn violation(
     let term = cluster.table.get(entry).map_or(0, |entry| entry.term);
     let why = match mismatch {
         Mismatch::Differs(other) => {
-            let who: Vec<_> = holder(other).into_iter().chain([node]).collect();
-            two_entries(idx, term, &list(who))
+            let who = holder(other).into_iter().chain([node]);
+            two_entries(idx, term, who.map(|it| it.to_string()).collect())
         }
         Mismatch::After(slot) => {
             let before = EntryRef { idx: idx.saturating_sub(1), slot };

@@ -388,6 +388,9 @@ fn two_entries(idx: u64, conflicts: &[Applied], cluster: &Cluster) -> Violation 
         [one, two] if one.node != two.node && one.incarnation == 0 && two.incarnation == 0 => {
             format!("both {} and {}", one.node, two.node)
         }
+        [one, two] if (&one.node, one.incarnation) == (&two.node, two.incarnation) => {
+            format!("{}, one after the other", with_restart(&one.node, one.incarnation))
+        }
         _ => list(events.iter().map(|it| match it.incarnation {
             0 => format!("{} (before any restart)", it.node),
             _ => with_restart(&it.node, it.incarnation),

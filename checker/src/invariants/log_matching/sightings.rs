@@ -7,7 +7,7 @@ use protocol::trace::{ChainHash, Entry};
 use crate::invariants::anomaly;
 use crate::invariants::cluster::Cluster;
 use crate::invariants::coverage::{Clause, Coverage};
-use crate::invariants::finding::{Focus, Witness, list};
+use crate::invariants::finding::{Focus, Witness};
 use crate::invariants::place::Place;
 use crate::invariants::rule::ObservedFact;
 use crate::invariants::violation::{Violation, Violations};
@@ -110,6 +110,6 @@ fn violation(
         let what = format!("its log holds index {idx} of term {term} with hash {ch}");
         Witness::new(&cluster.names, place, None, what)
     });
-    let why = super::two_entries(idx, term, &list(events.iter().map(|it| &it.node)));
+    let why = super::two_entries(idx, term, events.iter().map(|it| it.node.to_string()).collect());
     Violation::new(why, events.into(), Focus::idx(idx).and_term(term))
 }
