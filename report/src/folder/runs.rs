@@ -49,6 +49,8 @@ pub struct Run {
     pub verdict: String,
     /// Its other columns.
     pub cells: Vec<String>,
+    /// The settings that its soak has varied.
+    pub settings: Option<String>,
     /// The signatures of its findings.
     pub findings: Vec<String>,
     /// Why it is not valid.
@@ -126,6 +128,7 @@ impl List {
                     td .(class) data-label=(column.name) { (Shown(cell)) }
                 }
                 td .long {
+                    @if let Some(settings) = &run.settings { div { code { (Shown(settings)) } } }
                     @for finding in &run.findings { div { strong { (truncate(finding, REASON_CHARS)) } } }
                     (truncate(&run.reason, REASON_CHARS))
                 }
@@ -196,8 +199,8 @@ pub enum Repetition {
 /// A soak's run whose directory was not kept.
 #[derive(Clone, Debug)]
 pub struct Unkept {
-    /// Its number in the soak.
-    pub number: i64,
+    /// Its seed.
+    pub seed: String,
     /// Its verdict.
     pub verdict: String,
     /// For each finding, the runs that have it too.
@@ -213,7 +216,7 @@ pub struct Unkept {
 impl Unkept {
     /// Renders its page.
     pub fn content(&self) -> Content {
-        let title = format!("Run {} was not kept", self.number);
+        let title = format!("The run with seed {} was not kept", self.seed);
         let command = |line: &str| html! { pre .command tabindex="0" { (Shown(line)) } };
         let body = html! {
             h1 { (badge(&self.verdict)) " " (title) }

@@ -24,12 +24,12 @@ pub enum Filter {
     System,
     /// An injected fault, or its group.
     Fault,
-    /// A violated or undecided check, or a pattern of signatures.
+    /// A violated or undecided check, a pattern of signatures, or the start of an anomaly's name.
     Finding,
     Seed,
     From,
     To,
-    /// A part of the reason or the id, in any case.
+    /// A part of the reason, the id or the varied settings, in any case.
     Text,
     /// The number in its soak.
     Number,
@@ -47,13 +47,16 @@ impl Filter {
             }
             Filter::Finding => {
                 "instr(',' || violated || ',' || undecided || ',', ',' || ? || ',') \
-                 OR signatures != '' AND has_signature(signatures, ?)"
+                 OR signatures != '' AND has_signature(signatures, ?) \
+                 OR instr(signatures, ': ' || ?)"
             }
             Filter::Seed => "seed = ?",
             Filter::From => "time >= ?",
             // A tilde sorts after the seconds that the value omits, so its whole minute is included.
             Filter::To => "time < ? || '~'",
-            Filter::Text => "instr(lower(reason), ?) OR instr(lower(id), ?)",
+            Filter::Text => {
+                "instr(lower(reason), ?) OR instr(lower(id), ?) OR instr(lower(cell), ?)"
+            }
             Filter::Number => "number = ?",
         }
     }

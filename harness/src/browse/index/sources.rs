@@ -277,17 +277,21 @@ impl Source {
 
         let judged = RunResult::Judged(Box::new(verdict));
         let record = observe::record(place, &judged, Thresholds::default());
+        let record = Record { causes: findings, ..record };
         Ok(Some(Row {
             id,
             time: time(began_ms),
             path: Some(self.name.clone()),
-            signatures: signatures(&findings),
             ..row(&manifest.scenario, record)
         }))
     }
 }
 
 fn row(scenario: &Settings, record: Record) -> Row {
+    // The first signature and the report are those of the earliest finding.
+    let first = record.causes.first().filter(|it| !it.reason.is_empty());
+    let reason: &String = first.map_or(record.shown_reason(), StoredFinding::shown_reason);
+    let reason = seen::masked(reason);
     Row {
         injected: record.faults.as_ref().map(|it| Vec::from_iter(it.keys().cloned()).join(",")),
         signatures: signatures(record.causes.iter().chain(&record.suspicions)),
@@ -303,7 +307,7 @@ fn row(scenario: &Settings, record: Record) -> Row {
         verdict: record.verdict.as_str().to_owned(),
         violated: record.violated.join(","),
         undecided: record.undecided.join(","),
-        reason: record.masked_reason.unwrap_or_else(|| seen::masked(&record.reason)),
+        reason,
         ok: record.ok,
         p99_ms: record.p99_ms,
         outage_ms: record.outage_ms,

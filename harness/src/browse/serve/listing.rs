@@ -27,7 +27,7 @@ const FIELDS: [(&str, &str, Filter); 8] = [
     ("seed", "seed", Filter::Seed),
     ("from", "from (UTC)", Filter::From),
     ("to", "to (UTC)", Filter::To),
-    ("text", "reason or name", Filter::Text),
+    ("text", "reason, run or settings contain", Filter::Text),
 ];
 
 /// The URL of the runs with this signature, in the list on a page.
@@ -124,6 +124,7 @@ fn row(folder: &Folder, run: Listed, finding: Option<&Signature>) -> Run {
         is_kept: kept.is_some(),
         verdict: run.verdict,
         cells: vec![time, run.system, run.version, run.mode, nodes, run.workload, run.seed],
+        settings: run.cell.filter(|it| it.contains('=')),
         findings: run.findings,
         reason: run.reason,
     }

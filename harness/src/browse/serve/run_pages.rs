@@ -73,18 +73,17 @@ pub fn record(catalog: &Catalog, soak: &str, query: &Query) -> Result<Page, Page
         address: listing::with_finding(&soak.address(), signature),
     };
     let unkept = Unkept {
-        number: run.number.unwrap_or_default(),
+        seed: run.seed.clone(),
         findings: run.findings.iter().map(same_finding).collect(),
         repetition: repetition(folder, &run),
         facts: vec![
             ("ended (UTC)", to_the_second(&run.time)),
-            ("seed", run.seed),
             ("system", run.system),
             ("version", run.version),
             ("mode", run.mode),
             ("nodes", run.nodes.to_string()),
             ("workload", run.workload),
-            ("cell", run.cell.unwrap_or_default()),
+            ("varied settings", run.cell.unwrap_or_default()),
             ("successful operations", run.ok.to_string()),
             ("injected faults", run.injected.unwrap_or_default().replace(',', ", ")),
         ],
