@@ -21,7 +21,11 @@ async function showTimeline(place, data) {
   matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => timeline.scheduleDraw());
   // Printing uses the light colours, and does not wait for the next frame.
   for (const name of ["beforeprint", "afterprint"]) addEventListener(name, () => timeline.draw());
-  addEventListener("hashchange", () => timeline.openOnFinding());
+  addEventListener("hashchange", () => {
+    // A link to another part of the page leaves the finding as it is.
+    const isFinding = document.getElementById(location.hash.slice(1))?.matches(".finding");
+    if (isFinding || location.hash === "") timeline.openOnFinding();
+  });
   timeline.openOnFinding();
   if (cells) timeline.draw();
 

@@ -61,17 +61,20 @@ pub struct Node {
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Activity {
     pub faults: Vec<Fault>,
-    /// The number of faults beyond [`FAULTS_MAX`].
-    #[serde(skip)]
-    pub omitted: usize,
     pub nodes: Vec<Node>,
+}
+
+impl Activity {
+    /// The first faults, as many as a page shows. A story may need any of them.
+    pub fn shown_faults(&self) -> &[Fault] {
+        &self.faults[..self.faults.len().min(FAULTS_MAX)]
+    }
 }
 
 /// Reads the activity of a run that ended at `end` microseconds.
 pub fn of_run(run: &RunDir, manifest: &RunManifest, end: u64) -> Activity {
     let events = results::fault_log::read_fault_log(&run.faults());
-    let mut faults = faults(&events.map(|log| log.records).unwrap_or_default(), end);
-    let omitted = faults.len().saturating_sub(FAULTS_MAX);
+    let faults = faults(&events.map(|log| log.records).unwrap_or_default(), end);
     let clock = RunTimes::read(run);
     let mut leads = leaderships(run, &clock, manifest, end);
     let nodes = manifest.nodes.iter().map(|id| {
@@ -93,8 +96,7 @@ pub fn of_run(run: &RunDir, manifest: &RunManifest, end: u64) -> Activity {
         }
     });
     let nodes = nodes.collect();
-    faults.truncate(FAULTS_MAX);
-    Activity { faults, omitted, nodes }
+    Activity { faults, nodes }
 }
 
 /// The injected faults, in order of injection.

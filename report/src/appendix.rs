@@ -9,7 +9,8 @@ use crate::shown::{Lines, Shown, seconds};
 
 impl Page<'_> {
     pub fn faults(&self) -> Markup {
-        let faults = &self.activity.faults;
+        let faults = self.activity.shown_faults();
+        let omitted = self.activity.faults.len() - faults.len();
         let lost = self.missing.about("faults.jsonl");
         html! {
             @if !faults.is_empty() || lost.is_some() {
@@ -31,7 +32,7 @@ impl Page<'_> {
                             }
                         }
                     }
-                    @if self.activity.omitted > 0 { p { (self.activity.omitted) " later faults are omitted." } }
+                    @if omitted > 0 { p { (omitted) " later faults are omitted." } }
                 }
             }
         }

@@ -7,7 +7,7 @@
 //!   [`code_coverage`] renders the functions that a run or a soak reached, and [`logs`] state lines.
 //! - [`meaning`] explains each check, and [`diagram`] draws a counterexample for terminals.
 //! - `overview`, `cells` and `activity` collect the timeline's data. `counterexample`, `cycle` and
-//!   `sequence` draw the diagrams. `outline` chooses the events of `first_screen` and `mermaid`, and
+//!   `sequence` draw the diagrams. `story` tells a finding for `first_screen`, `mermaid` and terminals, and
 //!   `page` assembles everything.
 //!
 //! Text from users and nodes passes through `shown` and is escaped by `maud`, so it is never
@@ -22,7 +22,7 @@ pub mod code_coverage;
 mod counterexample;
 mod cycle;
 pub mod diagram;
-mod expected;
+mod evidence;
 mod first_screen;
 pub mod folder;
 mod layout;
@@ -35,16 +35,17 @@ mod merged;
 pub mod mermaid;
 mod missing;
 mod operation;
-#[doc(hidden)]
-pub mod outline;
 mod overview;
 mod packed;
 mod page;
 mod records;
 mod sequence;
 mod shown;
-mod story;
+#[doc(hidden)]
+pub mod story;
 mod timeline;
+#[doc(hidden)]
+pub mod untested;
 
 use results::history::HistorySource;
 use results::manifest::RunManifest;
@@ -88,7 +89,6 @@ pub fn of_run(
     let mut histories = Vec::from_iter(histories);
     histories.sort_by_key(|(_, verdict)| verdict.verdict != results::Overall::Violation);
     let pages = histories.iter().take(3).map(|it| page::of_history(&it.0, &it.1, should_stop));
-    let verdict = &manifest.with_service_names(verdict);
     Ok(page::of_run(run, &manifest, verdict, pages.collect::<Result<_, _>>()?, next, should_stop))
 }
 

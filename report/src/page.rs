@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use checker::invariants::Invariant;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use results::coverage::Coverage;
-use results::evidence::{Evidence, Examined, FindingRecord};
+use results::evidence::{Evidence, FindingRecord};
 use results::history::HistorySource;
 use results::manifest::{RunManifest, RunOutcome};
 use results::timeline::Subject;
@@ -13,20 +12,20 @@ use results::{Check, CheckVerdict, Error, RunDir, RunVerdict, ShouldStop};
 use serde_json::Value as Json;
 
 use crate::activity::{self, Activity};
-use crate::expected::has_proof;
-use crate::meaning::{disk_model, headline};
+use crate::meaning::meaning;
 use crate::missing::Missing;
-use crate::outline::Outline;
 use crate::overview::{self, CitedOp, Overview, Selection};
 use crate::records::records;
-use crate::shown::{Lines, Shown, folded, json as script_json, seconds};
-use crate::{Command, code_coverage, counterexample, cycle, expected, merged, sequence, story};
+use crate::shown::{Shown, folded, json as script_json, seconds};
+use crate::story::Story;
+use crate::{Command, code_coverage, merged, sequence};
 
-pub(crate) const SCRIPTS: [&str; 18] = [
+pub(crate) const SCRIPTS: [&str; 19] = [
     include_str!("../assets/dom.js"),
     include_str!("../assets/numbers.js"),
     include_str!("../assets/data.js"),
     include_str!("../assets/copy.js"),
+    include_str!("../assets/findings.js"),
     include_str!("../assets/operations.js"),
     include_str!("../assets/labels.js"),
     include_str!("../assets/frame.js"),
@@ -45,30 +44,20 @@ pub(crate) const SCRIPTS: [&str; 18] = [
 
 /// The name of the placeholder check of a run in progress.
 pub const IN_PROGRESS: &str = "in-progress";
-/// The maximum number of findings shown in full. Further violated checks show only their reason.
-const FINDINGS_MAX: usize = 5;
-/// The invariants whose findings show chain hashes.
-const COMPARE_HASHES: [Invariant; 4] = [
-    Invariant::LogMatching,
-    Invariant::LeaderCompleteness,
-    Invariant::StateMachineSafety,
-    Invariant::SnapshotMatching,
-];
+/// The most findings on which a page can open. Each takes a few passes over the history.
+const TOLD_MAX: usize = 24;
 
 /// A finding on which the page can open.
 pub struct Told {
     /// The fragment of the page's URL that selects it.
     pub anchor: String,
     pub check: Check,
-    /// When it first showed, in nanoseconds of the run.
-    pub time: Option<u64>,
-    pub outline: Outline,
+    pub story: Story,
 }
 
 impl Told {
-    fn new(check: &Check, time: Option<u64>, outline: Outline) -> Told {
-        let signature = FindingRecord::of(check).map_or(check.name.clone(), |it| it.signature);
-        Told { anchor: crate::anchor(&signature), check: check.clone(), time, outline }
+    fn new(check: &Check, story: Story) -> Told {
+        Told { anchor: crate::anchor(&signature(check)), check: check.clone(), story }
     }
 }
 
@@ -111,6 +100,7 @@ pub fn of_run(
     should_stop: &ShouldStop,
 ) -> String {
     let mut findings = distinct_findings(verdict);
+    let (stored, verdict) = (verdict, &manifest.with_service_names(verdict));
     let lines = Vec::from_iter(findings.iter().flat_map(|check| Evidence::of(check).lines));
     let selection = Selection {
         clients: Some(manifest.scenario.clients.into()),
@@ -126,12 +116,25 @@ pub fn of_run(
     let end = end.or(overview.as_ref().ok().map(|it| it.span[1])).unwrap_or(0);
 
     if !should_stop() {
-        findings.sort_by_cached_key(|check| onset(run, check));
+        findings.sort_by_cached_key(|check| (rank(stored, check), onset(run, check)));
     }
+    let whole_run = run;
     let (run, group) = &results::trace_file::shown_group(run, &findings);
     let activity =
         if should_stop() { Activity::default() } else { activity::of_run(run, manifest, end) };
     let records = if should_stop() { Vec::new() } else { records(run, &lines) };
+
+    // A story looks up the nodes by their ids, and names the services itself.
+    let tell = |check: &Check| {
+        let story = match Evidence::of(check).traces_in(whole_run) {
+            _ if should_stop() => Story::without_run(&manifest.name_check(check)),
+            traces if traces == *run => Story::with_activity(run, manifest, check, &activity),
+            _ => Story::of(whole_run, manifest, check),
+        };
+        Told { check: manifest.name_check(check), ..Told::new(check, story) }
+    };
+    let told = Vec::from_iter(findings.iter().take(TOLD_MAX).map(tell));
+    let findings = findings.iter().map(|it| manifest.name_check(it)).collect();
     let is_partial = should_stop();
 
     let mut page = Page {
@@ -140,7 +143,7 @@ pub fn of_run(
         overview_error: overview.as_ref().err().map(ToString::to_string).unwrap_or_default(),
         overview: overview.ok(),
         activity,
-        told: Vec::new(),
+        told,
         run: Some((run, manifest)),
         sequence: None,
         finding_time: None,
@@ -155,13 +158,10 @@ pub fn of_run(
     };
 
     if !is_partial {
-        page.finding_time = page.findings.first().and_then(|check| Subject::onset_of(run, check));
+        let first = page.told.first();
+        page.finding_time =
+            first.and_then(|it| it.story.time.or_else(|| Subject::onset_of(run, &it.check)));
         page.sequence = page.sequence(run, manifest);
-        let told = |check| {
-            let outline = Outline::with_activity(run, check, &page.activity);
-            Told::new(check, Subject::onset_of(run, check), outline)
-        };
-        page.told = page.findings.iter().take(FINDINGS_MAX).map(told).collect();
     }
     page.render().into_string()
 }
@@ -191,6 +191,7 @@ pub fn of_history(
         return Err(Error::Line { path, line: 1, problem: problem.to_owned() });
     }
 
+    let told = findings.iter().take(TOLD_MAX).map(|it| Told::new(it, Story::without_run(it)));
     let name = source.name().file_name().unwrap_or(source.name().as_os_str());
     let page = Page {
         title: format!("{} · {}", verdict.verdict.as_str(), name.to_string_lossy()),
@@ -199,9 +200,7 @@ pub fn of_history(
         overview: Some(overview),
         overview_error: String::new(),
         activity: Activity::default(),
-        told: Vec::from_iter(
-            findings.iter().take(1).map(|it| Told::new(it, None, Outline::default())),
-        ),
+        told: told.collect(),
         run: None,
         group: None,
         sequence: None,
@@ -236,11 +235,30 @@ fn distinct_findings(verdict: &RunVerdict) -> Vec<Check> {
         .collect()
 }
 
+fn signature(check: &Check) -> String {
+    FindingRecord::of(check).map_or_else(|| check.name.clone(), |it| it.signature)
+}
+
+/// A finding's place in the judge's list of distinct failures, which the terminal and soaks follow.
+fn rank(verdict: &RunVerdict, check: &Check) -> usize {
+    let listed = verdict.stats.get("signatures").and_then(Json::as_array).into_iter().flatten();
+    let own = signature(check);
+    listed.map(Json::as_str).position(|it| it == Some(&own)).unwrap_or(usize::MAX)
+}
+
 /// The time of a finding's first symptom. One without a time comes last.
 fn onset(run: &RunDir, check: &Check) -> u64 {
     match FindingRecord::of(check) {
         Some(finding) => finding.onset_ns.unwrap_or(u64::MAX),
         None => Subject::of(run, check).onset,
+    }
+}
+
+/// A check's reason. One that held without remark is explained by its rule.
+fn explanation(check: &Check) -> String {
+    match meaning(&check.name).filter(|_| check.reason.is_empty()) {
+        Some(rule) => rule.expected.to_owned(),
+        None => check.reason.clone(),
     }
 }
 
@@ -286,7 +304,7 @@ impl Page<'_> {
                     main {
                         (self.top())
                         (self.timeline())
-                        (self.findings())
+                        (self.evidence())
                         (self.about())
                         @for page in &self.embedded {
                             section {
@@ -327,42 +345,16 @@ impl Page<'_> {
                     @for (name, value) in self.facts() { div { dt { (name) } dd { (Shown(&value)) } } }
                     @if let Some(group) = self.group { div { dt { "Raft group shown" } dd { (Shown(group)) } } }
                 }
-                @if let Some(affected) = self.affected() { p { "Affected: " (Shown(&affected)) "." } }
                 @if let Some(coverage) = Coverage::of(self.verdict).filter(|it| *it != Coverage::default()) {
                     p { "Exercised: " (Shown(&coverage.report().headline())) }
                 }
                 @if !self.next.is_empty() {
                     dl .commands {
-                        @for (what, command) in self.next { dt { (what) } dd { code { (Shown(command)) } } }
+                        @for (what, command) in self.next { dt { (what) } dd { code .command tabindex="0" { (Shown(command)) } } }
                     }
                 }
             }
         }
-    }
-
-    /// Clients and nodes that the first finding names.
-    fn affected(&self) -> Option<String> {
-        let first = self.findings.first()?;
-        let cited = self.cited(first);
-        let clients: BTreeSet<&str> = cited.iter().map(|one| one.client.as_str()).collect();
-        let evidence = Evidence::of(first);
-        let nodes: BTreeSet<&str> = evidence.named_nodes().map(|node| node.as_str()).collect();
-        let listed = |what: &str, names: Vec<&str>| match names.len() {
-            0 => None,
-            1 => Some(format!("{what} {}", names[0])),
-            count if count > 8 => Some(format!("{count} {what}s")),
-            _ => Some(format!("{what}s {}", names.join(", "))),
-        };
-        // In a standalone history, labels such as `process 3` need no "client" prefix.
-        let clients = match self.run.is_none() {
-            true => {
-                (!clients.is_empty()).then(|| clients.into_iter().collect::<Vec<_>>().join(", "))
-            }
-            false => listed("client", clients.into_iter().collect()),
-        };
-        let groups = [clients, listed("node", nodes.into_iter().collect())];
-        let groups: Vec<String> = groups.into_iter().flatten().collect();
-        (!groups.is_empty()).then(|| groups.join(" and "))
     }
 
     fn facts(&self) -> Vec<(&'static str, String)> {
@@ -370,7 +362,10 @@ impl Page<'_> {
         let stat = |name: &str| self.verdict.stats.get(name).filter(|value| !value.is_null());
         if let Some((run, manifest)) = self.run {
             let scenario = &manifest.scenario;
-            facts.push(("system", scenario.system.clone()));
+            let name = manifest.system_name.as_ref().filter(|it| !scenario.system.starts_with(*it));
+            let system = name.map(|it| format!("{it} ({})", scenario.system));
+            facts.push(("system", system.unwrap_or_else(|| scenario.system.clone())));
+            facts.push(("mode", scenario.mode.to_string()));
             facts.push(("workload", scenario.workload.clone()));
             facts.push(("nodes", manifest.members().len().to_string()));
             if let Some(nodes) = Some(&manifest.byzantine).filter(|it| !it.is_empty()) {
@@ -416,64 +411,6 @@ impl Page<'_> {
         self.overview.as_ref()?.cited.get(events.get(at)?.first()?)
     }
 
-    pub fn reason(&self, check: &Check) -> Markup {
-        html! { p .reason { (expected::sentence(check, &self.cited(check), self.marked(check))) } }
-    }
-
-    fn finding(&self, check: &Check) -> Markup {
-        let (cited, marked, evidence) =
-            (self.cited(check), self.marked(check), Evidence::of(check));
-
-        let run = self.run.map(|(run, _)| evidence.traces_in(run));
-        // The page's leaderships apply only to the Raft group that it shows.
-        let none = Activity::default();
-        let activity = if run.as_ref() == self.run.map(|it| it.0) { &self.activity } else { &none };
-        let story = run.as_ref().and_then(|run| {
-            let subject = (!self.is_partial).then(|| Subject::of(run, check));
-            story::list(run, &evidence, subject.as_ref(), &cited, activity)
-        });
-        let around = run.map(|run| story::around(&run, &evidence));
-
-        // The first finding is already the page's title.
-        let summary = headline(check).filter(|_| self.findings.first() != Some(check));
-        let sentences = Vec::from_iter(evidence.operations.iter().chain(&evidence.events));
-
-        html! {
-            section {
-                h2 { "Violation: " code { (Shown(&check.name)) } }
-                @if let Some(summary) = summary { p { (Shown(summary)) } }
-                @if !has_proof(check) && !self.has_reason_on_top(check) { (self.reason(check)) }
-                @if cited.is_empty() && !evidence.lines.is_empty() && evidence.cycle.is_empty() {
-                    p .warning { "No timeline: these operations are no longer in the history." }
-                }
-                @if COMPARE_HASHES.iter().any(|it| it.name() == check.name) {
-                    p .hint { "A chain hash covers an entry and all earlier ones: if two hashes differ, the logs diverge at or before that index." }
-                }
-                @if check.outside_model {
-                    p .warning { "The run included explicitly requested faults outside the system's fault model, so this may not be a bug." }
-                }
-                @if !evidence.cycle.is_empty() {
-                    h3 { "Dependency cycle: each transaction must precede the next" }
-                    (cycle::picture(&evidence.cycle, &evidence.edges))
-                } @else if !cited.is_empty() {
-                    (counterexample::picture(&cited, marked,  !self.records.is_empty()))
-                }
-                @if let Some(story) = story {
-                    h3 { "Sequence of events" }
-                    (story)
-                } @else if !sentences.is_empty() {
-                    ul { @for sentence in sentences { li { (Shown(sentence)) } } }
-                }
-                @if has_proof(check) { details { summary { "The proof" } (self.reason(check)) } }
-                @if let Some(around) = around { (around) }
-                details {
-                    summary { "The evidence as JSON" }
-                    pre { (Lines(&serde_json::to_string_pretty(&check.evidence).unwrap_or_default())) }
-                }
-            }
-        }
-    }
-
     fn gst(&self) -> Markup {
         html! {
             @if let Some(summary) = results::gst::summary(self.verdict) {
@@ -493,68 +430,12 @@ impl Page<'_> {
         }
     }
 
-    /// The writes that power loss discarded before the first violation.
-    fn lost_writes(&self) -> Markup {
-        let Some(summary) = self.verdict.stats.get(results::power_loss::KEY) else {
-            return html! {};
-        };
-        let lost = summary["lost"].as_array().into_iter().flatten().filter_map(Json::as_str);
-        let content = html! {
-            p .hint { "The latest before the violation; see faults.jsonl for earlier ones." }
-            ul { @for write in lost { li { code { (Shown(write)) } } } }
-            p { (disk_model(summary)) }
-        };
-        folded("Writes lost to power loss", &content)
-    }
-
-    /// Lists the latest faults that were injected at code sites before the first violation.
-    fn stalls(&self) -> Markup {
-        let Some(Json::Array(stalls)) = self.verdict.stats.get(RunVerdict::SITES) else {
-            return html! {};
-        };
-        let content = html! {
-            p .hint { "The latest before the violation, which may be unrelated; shrinking finds those that matter." }
-            ul { @for stall in stalls.iter().filter_map(Json::as_str) { li { (Shown(stall)) } } }
-        };
-        folded("Faults at code locations", &content)
-    }
-
-    /// Shows the first finding. Later findings are collapsed, because they may be consequences of
-    /// the first.
-    fn findings(&self) -> Markup {
-        let (first, others) = match &self.findings[..] {
-            [] => return html! {},
-            [first, others @ ..] => (first, others),
-        };
-        html! {
-            (self.finding(first))
-            @for check in violations(self.verdict).filter(|it| !it.is_implied()) {
-                @if let Some(rest) = Examined::of(check).and_then(|it| it.rest()) {
-                    p .hint { "Not examined by " code { (Shown(&check.name)) } ": " (Shown(&rest)) "." }
-                }
-            }
-            (self.lost_writes())
-            (self.stalls())
-            @if !others.is_empty() {
-                section {
-                    h2 { "Later violations" }
-                    p { "These may be consequences of the first violation." }
-                    @for (at, check) in others.iter().enumerate() {
-                        details {
-                            summary { code { (Shown(&check.name)) } ": " (Shown(&check.reason)) }
-                            @if at + 1 < FINDINGS_MAX { (self.finding(check)) }
-                        }
-                    }
-                }
-            }
-        }
-    }
-
     /// The messages up to the first finding, or else up to the first effective fault.
     fn sequence(&mut self, run: &RunDir, manifest: &RunManifest) -> Option<Markup> {
         let finding_time = self.finding_time;
         let fault = self.activity.faults.iter().find(|fault| fault.effective);
         let what = match (finding_time, fault) {
+            (Some(_), _) if self.findings.len() > 1 => "up to the first finding",
             (Some(_), _) => "up to the finding",
             (None, Some(_)) => "up to the first fault",
             (None, None) => "up to the end",
@@ -594,12 +475,13 @@ impl Page<'_> {
                         @for alike in self.verdict.checks.chunk_by(is_alike) {
                             @let check = &alike[0];
                             tr {
-                                td title=[(alike.len() > 1).then(|| Vec::from_iter(alike.iter().map(|it| it.name.as_str())).join(", "))] {
-                                    code { (Shown(&check.name)) }
-                                    @if alike.len() > 1 { " and " (alike.len() - 1) " more" }
+                                td {
+                                    @for (at, check) in alike.iter().enumerate() {
+                                        @if at > 0 { ", " } code { (Shown(&check.name)) }
+                                    }
                                 }
                                 td { span .verdict.(check.verdict.as_str()) { (check.verdict.as_str()) } }
-                                td { (Shown(&check.reason)) }
+                                td { (Shown(&explanation(check))) }
                             }
                         }
                     }

@@ -19,8 +19,8 @@ impl Page<'_> {
         let finding = |it: &Told| {
             json!({
                 "anchor": it.anchor,
-                "found": it.time.map(|ns| ns as f64 / 1e3),
-                "steps": it.outline.events,
+                "found": it.story.time.map(|ns| ns as f64 / 1e3),
+                "steps": it.story.steps,
                 "cited": BTreeSet::from_iter(self.cited(&it.check).iter().filter_map(|op| op.at)),
                 "marked": self.marked(&it.check).and_then(|op| op.at),
             })
@@ -44,7 +44,7 @@ impl Page<'_> {
     }
 
     fn shown_faults<'a>(&'a self, overview: &'a Overview) -> &'a [Fault] {
-        if self.run.is_some() { &self.activity.faults } else { &overview.faults }
+        if self.run.is_some() { self.activity.shown_faults() } else { &overview.faults }
     }
 
     /// The nodes, with the outages that no fault explains, such as those after crashes.
@@ -53,7 +53,7 @@ impl Page<'_> {
         let Some((run, _)) = self.run else { return nodes };
         let (clock, [_, end]) = (RunTimes::read(run), self.span(overview));
         // Exits from the last operation on are the end of the run, unless they are the finding.
-        let found = self.told.iter().filter_map(|it| it.time);
+        let found = self.told.iter().filter_map(|it| it.story.time);
         let latest = found.fold(overview.span[1].saturating_sub(1) * 1_000, u64::max);
 
         for node in nodes.iter_mut().filter(|_| !clock.is_estimated()) {
@@ -77,8 +77,10 @@ impl Page<'_> {
     fn span(&self, overview: &Overview) -> [u64; 2] {
         let mut times = Vec::from(overview.span);
         for told in &self.told {
-            let steps = told.outline.events.iter().map(|it| it.time);
-            times.extend(steps.chain(told.time).flat_map(|ns| [ns / 1_000, ns.div_ceil(1_000)]));
+            let steps = told.story.steps.iter().map(|it| it.time);
+            times.extend(
+                steps.chain(told.story.time).flat_map(|ns| [ns / 1_000, ns.div_ceil(1_000)]),
+            );
         }
         if overview.omitted == [0, 0] {
             times.extend(overview.faults.iter().flat_map(|it| [it.from, it.to]));

@@ -34,20 +34,19 @@ fn data(page: &str) -> Json {
 fn the_first_screen_has_the_anomaly_its_story_and_the_timeline() {
     let page = page();
     let top = between(&page, "<header>", "id=\"whole\"");
-    assert!(top.contains("<h1>Not linearizable: no order") && !top.contains("<h2"), "{top}");
+    assert!(top.contains("Not linearizable: no order") && !top.contains("<h2"), "{top}");
     let sentences =
-        Vec::from_iter(between(top, "class=\"outline\">", "</ol>").split("<li>").skip(1));
+        Vec::from_iter(between(top, "class=\"outline\">", "</ol>").split("<li").skip(1));
     let expected = [
-        "n2, n3 and n1, n4, n5 cannot reach each other, until 1.553 s. n3 is the leader of term 1.",
-        "n1 becomes the leader of term 2.",
+        "a partition separates n2, n3 from n1, n4, n5, until 1.553 s; n3 was the leader of term 1.",
+        "n1 becomes the leader of term 2, in place of n3.",
         "n1 acknowledges write k1 109.",
         "n3 answers read k1 with null, as the deposed leader of term 1.",
     ];
-    assert_eq!(sentences.len(), expected.len(), "{sentences:?}");
-    assert!(sentences.iter().zip(expected).all(|(it, text)| it.contains(text)), "{sentences:?}");
+    let mut rest = sentences.iter();
+    assert!(expected.iter().all(|text| rest.any(|it| it.contains(text))), "{sentences:?}");
 
-    assert!(page.contains("Affected: clients c0, c2."));
-    assert!(page.contains("<code>whitewater replay 'a run'</code>"));
+    assert!(page.contains("tabindex=\"0\">whitewater replay 'a run'</code>"));
     let policy = between(&page, "Content-Security-Policy\" content=\"", "\"");
     let nonce = between(&page, "<script nonce=\"", "\"");
     assert!(policy.contains("default-src 'none'"), "{policy}");
@@ -58,26 +57,8 @@ fn the_first_screen_has_the_anomaly_its_story_and_the_timeline() {
 fn the_counterexample_marks_the_stale_read() {
     let page = page();
     let finding = between(&page, "<h1>", "Messages up to the finding");
-    assert!(finding.contains("Expected 109 or a newer value, was null."), "{finding}");
     let marked = between(finding, "<g class=\"ok marked\">", "</g>");
     assert!(marked.contains("read → null") && marked.contains("▼ anomaly"), "{marked}");
-    let steps: Vec<&str> = between(finding, "<ol class=\"story\">", "</ol>").split("<li").collect();
-    let at = |text: &str| {
-        steps
-            .iter()
-            .position(|step| step.contains(text))
-            .unwrap_or_else(|| panic!("{text}: {steps:#?}"))
-    };
-    // In chronological order.
-    let order = [
-        "n2, n3 and n1, n4, n5 cannot reach each other",
-        "n1 leads term 2, with the votes of n1, n4, n5",
-        "n3 still considers itself leader of term 1, until 1.5113 s",
-        "client c0: write key &quot;k1&quot; 109",
-        "client c2: read key &quot;k1&quot; -&gt; null",
-    ]
-    .map(at);
-    assert!(order.is_sorted(), "{order:?}: {steps:#?}");
 }
 
 #[test]
@@ -85,16 +66,19 @@ fn a_crash_is_quoted_with_its_stack() {
     let run = RunDir::open(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/run")).unwrap();
     let log = ["started", "panic: <index> is damaged", "\tmain.go:7"];
     let reason = "node n1 exited unexpectedly: exit code 2: panic: <index> is damaged";
-    let exit =
-        json!([{"node": "n1", "time": 2_000_000_000, "status": "exit code 2", "log_tail": log}]);
+    let wording = json!({"summary": "n1 died: <index> is damaged", "quotation": [log[2]]});
+    let exit = json!([{
+        "node": "n1", "time": 2_000_000_000, "status": "exit code 2", "log_tail": log,
+        "finding": {"wording": wording},
+    }]);
     let check = Check::new("unexpected-exit", CheckVerdict::Violation, reason).with_evidence(exit);
 
     let page =
         report::of_run(&run, &RunVerdict::new("x", vec![check], Vec::new()), &[], &[], &never())
             .unwrap();
     let top = between(&page, "<header>", "</header>");
-    assert!(top.contains("<h1>n1 crashed: panic: &lt;index&gt; is damaged</h1>"), "{top}");
-    assert!(top.contains("damaged\n    main.go:7") && !top.contains("started"), "{top}");
+    assert!(top.contains("<h1>n1 died: &lt;index&gt; is damaged.</h1>"), "{top}");
+    assert!(top.contains("    main.go:7") && !top.contains("started"), "{top}");
     assert!(top.contains("At 2.000 s, n1 exits (exit code 2)."), "{top}");
 }
 
@@ -118,7 +102,7 @@ fn arrows_point_from_sender_to_recipient() {
         lost.starts_with("class=\"lost\"") && lost.contains("d=\"M250 8H350M338 3L350"),
         "{lost}"
     );
-    assert!(line("cannot reach each other").starts_with("class=\"fault\""));
+    assert!(line("a partition separates").starts_with("class=\"fault\""));
 }
 
 #[test]
@@ -238,7 +222,7 @@ fn evidence_of_any_shape_gets_a_page() {
 }
 
 #[test]
-fn the_sequence_of_events_does_not_depend_on_the_wording_of_sentences() {
+fn the_story_does_not_depend_on_the_wording_of_sentences() {
     let run = RunDir::open(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/run")).unwrap();
     let mut verdict = RunVerdict::read(&run.verdict()).unwrap();
     for check in &mut verdict.checks {
@@ -246,6 +230,6 @@ fn the_sequence_of_events_does_not_depend_on_the_wording_of_sentences() {
         evidence.operations.fill("reworded".to_owned());
         check.evidence = evidence.into();
     }
-    let story = |page: &str| between(page, "<ol class=\"story\">", "</ol>").to_owned();
+    let story = |page: &str| between(page, "<ol class=\"outline\">", "</ol>").to_owned();
     assert_eq!(story(&report::of_run(&run, &verdict, &[], &[], &never()).unwrap()), story(&page()));
 }

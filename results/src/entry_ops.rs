@@ -24,20 +24,11 @@ struct Operation {
     ended: Option<u64>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Entry {
-    name: String,
-    /// An earlier entry carries the same operation.
-    is_duplicate: bool,
-}
-
 /// The client operation of each applied log entry.
 #[derive(Clone, Debug, Default)]
 pub struct EntryOps {
     /// By chain hash, as JSON text.
-    by_hash: HashMap<String, Entry>,
-    /// By index and term.
-    by_position: BTreeMap<(u64, u64), Entry>,
+    by_hash: HashMap<String, String>,
 }
 
 impl EntryOps {
@@ -99,64 +90,15 @@ impl EntryOps {
                 },
             };
 
-            let entry = Entry {
-                name: format!("{prefix}{}", operation.name),
-                is_duplicate: !prefix.is_empty(),
-            };
-            entry_ops.by_position.insert(position, entry.clone());
-            entry_ops.by_hash.insert(hash, entry);
+            entry_ops.by_hash.insert(hash, format!("{prefix}{}", operation.name));
         }
         entry_ops
     }
 
     /// The operation of the entry with this chain hash.
-    pub(crate) fn by_hash(&self, hash: &Json) -> Option<&str> {
-        self.by_hash.get(&hash.to_string()).map(|entry| entry.name.as_str())
+    pub fn by_hash(&self, hash: &Json) -> Option<&str> {
+        self.by_hash.get(&hash.to_string()).map(String::as_str)
     }
-
-    /// Inserts the operation after each `index 3 of term 1` and `entry 3 of term 1` in a text.
-    pub fn named(&self, text: &str) -> String {
-        self.with_names(text, |_| true)
-    }
-
-    /// Like [`Self::named`], but only for entries that duplicate an earlier one.
-    pub fn named_again(&self, text: &str) -> String {
-        self.with_names(text, |entry| entry.is_duplicate)
-    }
-
-    fn with_names(&self, text: &str, is_wanted: impl Fn(&Entry) -> bool) -> String {
-        let mut named = String::with_capacity(text.len());
-        let mut rest = text;
-        while let Some((before, after)) = rest.split_once(" of term ") {
-            let digits = after.find(|char: char| !char.is_ascii_digit()).unwrap_or(after.len());
-            let (term, more) = after.split_at(digits);
-            named += before;
-            named += " of term ";
-            named += term;
-            rest = more;
-            let position = index_in(before).zip(term.parse().ok());
-            let entry = position.and_then(|position| self.by_position.get(&position));
-            if let Some(entry) = entry.filter(|entry| is_wanted(entry)) {
-                named += " (";
-                named += &entry.name;
-                match rest.strip_prefix(" (") {
-                    // A parenthetical already follows, so put the name inside it.
-                    Some(more) => (named, rest) = (named + "; ", more),
-                    None => named.push(')'),
-                }
-            }
-        }
-        named + rest
-    }
-}
-
-/// The index at the end of a text such as `applies index 3`, `entry 3` or
-/// `applies index 3: the entry`.
-fn index_in(text: &str) -> Option<u64> {
-    let text = text.strip_suffix(": the entry").unwrap_or(text);
-    let (before, index) = text.rsplit_once(' ')?;
-    let is_entry = before.ends_with("index") || before.ends_with("entry");
-    index.parse().ok().filter(|_| is_entry)
 }
 
 /// The operations of each client, by first message id.
@@ -231,21 +173,5 @@ mod tests {
             assert_eq!(entry_ops.by_hash(&json!("hash 3")), Some("write k0 7"), "{expected}");
             assert_eq!(entry_ops.by_hash(&json!("hash 4")), Some(expected));
         }
-    }
-
-    #[test]
-    fn operations_are_inserted_after_entry_references() {
-        let entry_ops = second_entry([1, 2], None, None);
-        let text = "n1 applies index 3 of term 2 (chain hash 8), then entry 4 of term 2, but leads 4 of term 2";
-        assert_eq!(
-            entry_ops.named(text),
-            "n1 applies index 3 of term 2 (write k0 7; chain hash 8), then entry 4 of term 2 \
-             (a retry of write k0 7), but leads 4 of term 2"
-        );
-        assert!(!entry_ops.named_again(text).contains("(write k0 7"));
-        assert!(entry_ops.named_again(text).contains("(a retry of write k0 7)"));
-        assert_eq!(entry_ops.named("index 9 of term 2"), "index 9 of term 2");
-        let other = entry_ops.named("applies index 3: the entry of term 2 with chain hash 8");
-        assert_eq!(other, "applies index 3: the entry of term 2 (write k0 7) with chain hash 8");
     }
 }

@@ -6,11 +6,13 @@
 pub(crate) mod fields;
 mod findings;
 mod times;
+mod wording;
 
 pub use fields::{Basis, Budget, Call, EventPlace, Evidence, Omitted, Record};
 pub use findings::{Examined, FindingRecord, Repeats};
-pub use times::event_times;
 pub(crate) use times::line_times;
+pub use times::{cited_events, event_times};
+pub use wording::{Wording, sentence};
 
 #[cfg(test)]
 mod tests;

@@ -343,6 +343,9 @@ pub struct RunManifest {
     /// Why scripted triggers could not fire.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unsupported_triggers: Vec<String>,
+    /// The `name` in the system file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub system_name: Option<String>,
     /// The `version` of the system with which the nodes started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub system_version: Option<String>,

@@ -78,6 +78,11 @@ pub struct Timeout {
     pub error: String,
 }
 
+/// Whether an operation with this error was executed, and observed the state.
+pub fn is_observation(error: &str) -> bool {
+    matches!(error, "precondition-failed" | "key-does-not-exist")
+}
+
 impl Default for Outcome {
     fn default() -> Outcome {
         Outcome::Unknown(String::new())
@@ -124,6 +129,11 @@ impl Op {
     /// Whether it definitely had no effect.
     pub fn has_failed(&self) -> bool {
         matches!(self.outcome, Outcome::Failed(_))
+    }
+
+    /// Whether it was executed, and failed only because of the state that it found.
+    pub fn is_observation(&self) -> bool {
+        is_observation(self.error())
     }
 
     /// The value that it returned; null unless it succeeded.

@@ -31,6 +31,7 @@ pub use hangs::{Silence, Silences, Stack, UnfinishedStep};
 pub use host::{Entry, Host, Interface, Listing};
 pub use quorum::Quorum;
 pub use rejections::REJECTIONS;
+pub use results::ops::is_observation;
 pub use service::{
     Absences, BlindSpot, LivenessFailure, NodeAnswers, Outcomes, Periods, RefusingNode, Response,
     Responses, Service, Unhealthy,
@@ -55,11 +56,6 @@ pub fn operation_kind<'a>(f: &'a str, value: &Json) -> &'a str {
     if f == "txn" && steps.any(|step| step[0] != "r") { WRITING_TXN } else { f }
 }
 
-/// Whether an operation with this error was executed, and observed the state.
-pub fn is_observation(error: &str) -> bool {
-    matches!(error, "precondition-failed" | "key-does-not-exist")
-}
-
 /// A [`RunManifest`], to which it dereferences, and the harness's own fields.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Manifest {
@@ -75,9 +71,6 @@ pub struct Internal {
     /// The version of the schedule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<u32>,
-    /// The `name` in the system file.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub system_name: Option<String>,
     /// What `shrink` measured, if the scenario came from its file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evidence: Option<results::script::FailureEvidence>,

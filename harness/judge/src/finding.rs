@@ -8,7 +8,7 @@ use std::ops::{Deref, DerefMut};
 
 use protocol::NodeId;
 pub use results::evidence::Examined;
-use results::evidence::{Evidence, FindingRecord, Omitted, Repeats};
+use results::evidence::{Evidence, FindingRecord, Omitted, Repeats, Wording};
 use results::timeline::Subject;
 use results::{Check, CheckVerdict, HarnessFailure, RunDir, RunVerdict};
 use serde_json::{Value as Json, json};
@@ -38,6 +38,8 @@ pub struct Finding {
     pub time_ns: Option<u64>,
     /// The later findings with its signature that are not listed.
     pub repeats: Option<Repeats>,
+    /// Its parts for reports, if they are not just the headline and the rest of the reason.
+    pub wording: Option<Wording>,
     pub evidence: Evidence,
     /// Its name and reason, as if its check had found nothing else. Until it is stored, the JSON
     /// has only the details that [`Evidence`] has no field for.
@@ -62,6 +64,7 @@ impl Finding {
             onset_ns: None,
             time_ns: None,
             repeats: None,
+            wording: None,
             evidence,
             check: Check::new(check, CheckVerdict::Violation, reason),
         }
@@ -116,6 +119,12 @@ impl Finding {
         self
     }
 
+    /// Adds a clause to its reason, and to what reports show.
+    pub fn add_note(&mut self, note: &str) {
+        self.check.reason += &format!("; {note}");
+        self.wording.iter_mut().for_each(|it| it.add(note));
+    }
+
     /// The result of a check that has only this finding.
     pub fn alone(self, examined: Examined) -> Checked {
         Checked::Violated(Findings { all: vec![self], examined })
@@ -156,6 +165,7 @@ impl Finding {
             onset_ns: self.onset_ns,
             time_ns: self.time_ns,
             repeats: self.repeats.clone(),
+            wording: self.wording.clone(),
         }
     }
 
@@ -189,6 +199,7 @@ impl Finding {
             onset_ns: record.onset_ns,
             time_ns: record.time_ns,
             repeats: record.repeats,
+            wording: record.wording,
             evidence: Evidence::of(&check),
             check,
         })
@@ -302,6 +313,14 @@ impl Checked {
 
     pub(crate) fn findings_mut(&mut self) -> &mut [Finding] {
         if let Checked::Violated(found) = self { &mut found.all } else { &mut [] }
+    }
+
+    /// Adds a clause to its reason. See [`Finding::add_note`].
+    pub fn add_note(&mut self, note: &str) {
+        match self {
+            Checked::Unviolated(check) => check.reason += &format!("; {note}"),
+            Checked::Violated(found) => found.all[0].add_note(note),
+        }
     }
 
     /// Replaces the result by `unknown`.

@@ -112,7 +112,7 @@ enum Test {
 
 #[derive(Subcommand)]
 enum Investigate {
-    /// Minimise a failing run or scenario and print its timeline.
+    /// Minimise a failing run or scenario and tell what went wrong.
     Shrink(shrink::Arguments),
     /// Repeat a recorded run, or test it with new seeds.
     Replay(Box<replay::Arguments>),

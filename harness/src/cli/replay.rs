@@ -147,11 +147,8 @@ fn compare(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
                     true => difference.is_none().then_some(true).filter(|_| !was_cut_off),
                     false => Some(digest_holds),
                 };
-                let mut page = output::results_page();
-                verdict_text::write(&mut page, verdict, *verbose);
                 match (&causes, survival.as_ref().filter(|_| is_rebuilt)) {
                     (_, Some(survival)) if has_survived => {
-                        output::print(page);
                         if is_same {
                             print_comparison(&finished, by_digest, None);
                         }
@@ -165,13 +162,13 @@ fn compare(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
                             true => print_causes(causes),
                             false => print_divergence(causes, arguments),
                         }
-                        output::print(page);
                     }
-                    (None, _) => {
-                        output::print(page);
-                        print_comparison(&finished, by_digest, difference.as_ref());
-                    }
+                    (None, _) => print_comparison(&finished, by_digest, difference.as_ref()),
                 }
+
+                let mut page = output::results_page();
+                verdict_text::write(&mut page, verdict, *verbose);
+                output::print(page);
             }
 
             rows.push(json!({

@@ -1,6 +1,8 @@
 //! A verdict as text: the violation, its counterexample, and the next steps. A valid verdict takes
 //! a few lines. `--verbose` adds every check.
 
+pub mod violation;
+
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
@@ -11,18 +13,15 @@ use clap::builder::styling::Style;
 use cluster::host::cpu_meter::CPU_STAT;
 use cluster::host::shell::quoted;
 use cluster::words::successes;
-use judge::causes::{causes, every_cause, findings};
-use judge::finding::Finding;
+use judge::causes::causes;
 use judge::logs;
 use judge::{
-    Disruption, EXCEPTIONS, EXCLUSIONS, KNOWN_BUGS, LEAD_UP, OK_UNDER_FAULTS, SERVER, unchecked_in,
-    unchecked_text,
+    Disruption, EXCEPTIONS, KNOWN_BUGS, OK_UNDER_FAULTS, SERVER, unchecked_in, unchecked_text,
 };
 use report::meaning::{self, Remedy};
 use results::coverage::{Coverage, Report};
-use results::evidence::{Evidence, Examined};
+use results::evidence::Evidence;
 use results::{Check, CheckVerdict, Overall, RunDir, RunManifest, RunVerdict};
-use search::issue::damage::{NOT_REWRITTEN, after_proof};
 use search::run::symptom::{DEBUG_ADVICE, Moment};
 use serde_json::Value as Json;
 
@@ -33,22 +32,18 @@ pub use cluster::words::{plural, shown};
 /// The column at which text begins beside labels such as `violation`.
 pub const TEXT_AT: usize = 11;
 
-/// The most context lines of a finding, without `--verbose`.
-const AROUND_LINES: usize = 12;
-/// The context lines after the counterexample's last event.
-const AFTER_LINES: usize = 2;
-/// The further keys that are named for one signature.
-const KEYS_SHOWN: usize = 8;
+/// The findings for which a command of the debugger is suggested, without `--verbose`.
+const MOMENTS_SHOWN: usize = 2;
 
 /// Writes a verdict. With `verbose`, also lists every check.
 pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
     let directory = verdict.stats.get("directory").and_then(Json::as_str);
     let records = directory.and_then(|it| RunDir::open(it.as_ref()).ok());
     let moments = records.as_ref().map(|it| Moment::all(it, verdict)).unwrap_or_default();
-    let manifest = records.and_then(|it| RunManifest::read(&it.manifest()).ok());
-    let named =
-        manifest.filter(|it| !it.services.is_empty()).map(|it| it.with_service_names(verdict));
-    let verdict = named.as_ref().unwrap_or(verdict);
+    let manifest = records.as_ref().and_then(|it| RunManifest::read(&it.manifest()).ok());
+    let recorded = records.as_ref().zip(manifest.as_ref());
+    let named = manifest.as_ref().map(|it| it.with_service_names(verdict));
+    let (stored, verdict) = (verdict, named.as_ref().unwrap_or(verdict));
 
     if verbose {
         checks(page, verdict);
@@ -57,32 +52,8 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
 
     let run = directory.map(shown);
     match verdict.verdict {
-        Overall::Valid => valid(page, verdict),
-        Overall::Violation => {
-            violations(page, verdict, verbose);
-            further_keys(page, verdict);
-            unexamined(page, verdict);
-            if verdict.stats.get(logs::CLUSTERS).and_then(Json::as_u64) > Some(1) {
-                listed(
-                    page,
-                    verdict,
-                    logs::VIOLATED,
-                    "Clusters with violations",
-                    &summary(verdict),
-                );
-            }
-            exclusions(page, verdict);
-            listed(
-                page,
-                verdict,
-                LEAD_UP,
-                "Before it",
-                "the latest writes, administrative requests and events of each kind",
-            );
-            lost_writes(page, verdict);
-            let hint = "the latest; `shrink` finds those that matter";
-            listed(page, verdict, RunVerdict::SITES, "Faults at code locations", hint);
-        }
+        Overall::Valid => valid(page, verdict, manifest.as_ref()),
+        Overall::Violation => violation::write(page, stored, recorded, verbose),
         Overall::Unknown => unknown(page, verdict, run.as_deref()),
         Overall::HarnessFailure => {}
     }
@@ -97,8 +68,10 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
         page.paragraph(TEXT_AT, text);
     }
 
-    if let Some(coverage) = Coverage::of(verdict).filter(|it| verbose || *it != Coverage::default())
-    {
+    // What else the run did says nothing about a violation.
+    let is_brief = verdict.verdict == Overall::Violation && !verbose;
+    let coverage = Coverage::of(verdict).filter(|it| verbose || *it != Coverage::default());
+    if let Some(coverage) = coverage.filter(|_| !is_brief) {
         exercised(page, &coverage.report(), verbose);
     }
     let leaders = verdict.stats.get(logs::LEADERS).and_then(Json::as_array);
@@ -110,7 +83,7 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
             &plain(&text_of(leader)),
         );
     }
-    disruption(page, Disruption::of(verdict));
+    disruption(page, Disruption::of(verdict).filter(|_| !is_brief));
     if let Some(summary) = results::gst::summary(verdict) {
         page.item(0, (BOLD, "gst"), TEXT_AT, &summary);
     }
@@ -119,8 +92,8 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
         page.item(0, (YELLOW, "exception"), TEXT_AT, &plain(&text_of(exception)));
     }
 
-    let stats = ["signatures"].into_iter().chain(KNOWN_BUGS);
-    for (stat, label) in stats.zip(["signature", "known bug", "may be"]) {
+    signatures(page, verdict, verbose);
+    for (stat, label) in KNOWN_BUGS.into_iter().zip(["known bug", "may be"]) {
         for line in verdict.stats.get(stat).and_then(Json::as_array).into_iter().flatten() {
             page.item(0, (BOLD, label), TEXT_AT, &text_of(line));
         }
@@ -157,8 +130,24 @@ pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
             let mut violated =
                 verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
             let is_shrinkable = violated.any(|it| it.name != judge::signature::RAFT_SUITE);
-            next_steps(page, &run, &moments, is_shrinkable);
+            let moments =
+                if verbose { &moments[..] } else { &moments[..moments.len().min(MOMENTS_SHOWN)] };
+            next_steps(page, &run, moments, is_shrinkable);
         }
+    }
+}
+
+/// Writes the signatures of the findings that are shown. The verdict of a history has no list of them.
+fn signatures(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
+    let all = match verdict.stats.get("signatures").and_then(Json::as_array) {
+        Some(listed) => Vec::from_iter(listed.iter().map(text_of)),
+        None => Vec::from_iter(causes(verdict).iter().map(|it| it.signature.to_string())),
+    };
+
+    let shown = if verbose { all.len() } else { all.len().min(1 + violation::OTHERS_SHOWN) };
+    all[..shown].iter().for_each(|it| page.item(0, (BOLD, "signature"), TEXT_AT, it));
+    if shown < all.len() {
+        page.paragraph(TEXT_AT, &format!("(--verbose lists {} more)", all.len() - shown));
     }
 }
 
@@ -288,25 +277,22 @@ pub fn summary(verdict: &RunVerdict) -> String {
     text
 }
 
-fn valid(page: &mut Page, verdict: &RunVerdict) {
+fn valid(page: &mut Page, verdict: &RunVerdict, manifest: Option<&RunManifest>) {
     let count =
         |wanted| verdict.checks.iter().filter(|check| check.verdict == wanted).count() as u64;
     let mut text =
         format!("{}, {} held", summary(verdict), plural(count(CheckVerdict::Valid), "check"));
-    match count(CheckVerdict::Skipped) - not_covered(verdict).count() as u64 {
-        0 => {}
-        skipped => text += &format!(", {skipped} skipped (--verbose says why)"),
-    }
     let is_verified =
         |check: &Check| check.name == "verified" && check.verdict == CheckVerdict::Valid;
     if verdict.checks.iter().any(is_verified) {
         text += "; the independent verifier agrees";
     }
     page.item(0, (GREEN, "valid"), TEXT_AT, &text);
-    if let Some(text) = unchecked(verdict) {
-        page.paragraph(TEXT_AT, &text);
+
+    for (at, line) in report::untested::lines(verdict, manifest).iter().enumerate() {
+        let label = if at == 0 { "untested" } else { "" };
+        page.hanging_item(0, (BOLD, label), TEXT_AT, TEXT_AT + 2, line);
     }
-    not_covered(verdict).for_each(|limits| page.paragraph(TEXT_AT, &limits));
 }
 
 /// The properties of the system's protocol that a verdict does not cover.
@@ -325,221 +311,6 @@ pub fn write_caveats(page: &mut Page, verdict: &RunVerdict) {
 pub fn not_covered(verdict: &RunVerdict) -> impl Iterator<Item = String> {
     let limits = verdict.checks.iter().filter(|check| check.name == Check::NOT_COVERED);
     limits.map(|check| format!("not covered: {}", check.reason))
-}
-
-fn violations(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
-    let mut findings = findings(verdict);
-    let causes = causes(verdict);
-    findings.sort_by_cached_key(|own| {
-        let is_own =
-            |it: &Finding| it.signature == own.signature && it.check.name == own.check.name;
-        causes.iter().position(is_own).unwrap_or(usize::MAX)
-    });
-
-    // Print each check only once. The `assertions` check can have several findings, but its reason
-    // describes them all.
-    let mut seen = BTreeSet::new();
-    findings.retain(|it| seen.insert((it.check.name.clone(), it.check.detail())));
-    let Some((first, others)) = findings.split_first() else { return };
-    finding(page, &first.check, verbose);
-    if verbose {
-        others.iter().for_each(|it| finding(page, &it.check, verbose));
-        return;
-    }
-
-    let shown = Evidence::of(&first.check).events;
-    let others = Vec::from_iter(others.iter().filter(|it| !shown.contains(&it.check.reason)));
-    if !others.is_empty() {
-        page.line("Also violated (--verbose shows how):");
-        for Finding { check, .. } in others {
-            page.item(2, (RED, &check.name), 4, &check.reason);
-        }
-        page.gap();
-    }
-}
-
-/// Names the keys of the findings that repeat a signature, and so are not shown.
-fn further_keys(page: &mut Page, verdict: &RunVerdict) {
-    let all = every_cause(verdict);
-    for first in causes(verdict) {
-        let keys = all.iter().filter(|it| it.signature == first.signature).flat_map(|it| &it.keys);
-        let keys = BTreeSet::from_iter(keys.filter(|it| !first.keys.contains(*it)));
-        if keys.is_empty() {
-            continue;
-        }
-
-        let named = Vec::from_iter(keys.iter().take(KEYS_SHOWN).map(|it| it.as_str())).join(", ");
-        let more = if keys.len() > KEYS_SHOWN { " and others" } else { "" };
-        page.paragraph(0, &format!("Further keys with `{}`: {named}{more}.", first.signature));
-        page.gap();
-    }
-}
-
-/// Writes what the violated checks did not examine.
-fn unexamined(page: &mut Page, verdict: &RunVerdict) {
-    if let Some(check) = verdict
-        .checks
-        .iter()
-        .find(|it| it.name == "observers" && it.verdict == CheckVerdict::Unknown)
-    {
-        page.paragraph(0, &format!("The observers missed events: {}.", check.reason));
-        page.gap();
-    }
-
-    for check in verdict.checks.iter().filter(|it| !it.is_implied()) {
-        if let Some(rest) = Examined::of(check).and_then(|it| it.rest()) {
-            page.paragraph(0, &format!("Not examined by {}: {rest}.", check.name));
-            page.gap();
-        }
-    }
-}
-
-/// Writes a violated check: headline, reason, diagram and evidence.
-fn finding(page: &mut Page, check: &Check, verbose: bool) {
-    page.item(0, (RED, "violation"), TEXT_AT, &check.name);
-    page.gap();
-    if let Some(headline) = meaning::headline(check) {
-        page.paragraph(0, headline);
-        page.gap();
-    }
-    match after_proof(&check.reason).filter(|_| !verbose && check.headline().is_some()) {
-        Some(rest) => {
-            page.paragraph(0, &format!("{NOT_REWRITTEN} (--verbose shows the proof){rest}"));
-        }
-        None => page.paragraph(0, &check.detail()),
-    }
-    page.gap();
-    if check.outside_model {
-        page.paragraph(
-            0,
-            "Faults outside the system's fault model were requested by name, so this may not be a \
-             bug.",
-        );
-        page.gap();
-    }
-    if let Some(lines) = report::diagram::lines(check) {
-        lines.into_iter().for_each(|line| page.line(plain(&line)));
-        page.gap();
-    }
-    evidence(page, check, verbose);
-}
-
-/// The lines are not wrapped, so that they can be pasted.
-fn exclusions(page: &mut Page, verdict: &RunVerdict) {
-    let Some(lines) = verdict.stats.get(EXCLUSIONS).and_then(Json::as_array) else { return };
-    page.line(format!(
-        "{BOLD}If a path may differ by design,{BOLD:#} add it to `[api]` or to its group:"
-    ));
-    lines.iter().for_each(|line| page.line(format!("  {}", plain(&text_of(line)))));
-    page.gap();
-}
-
-/// The writes that power loss discarded before the first violation.
-fn lost_writes(page: &mut Page, verdict: &RunVerdict) {
-    let Some(summary) = verdict.stats.get(results::power_loss::KEY) else { return };
-    page.line(format!("{BOLD}Writes lost to power loss{BOLD:#} (the latest; see faults.jsonl)"));
-    outline(page, &summary["lost"], "", 2);
-    page.paragraph(2, report::meaning::disk_model(summary));
-    page.gap();
-}
-
-/// Writes the sentences of a stat, if the verdict has it.
-fn listed(page: &mut Page, verdict: &RunVerdict, stat: &str, title: &str, hint: &str) {
-    let Some(sentences) = verdict.stats.get(stat) else { return };
-    page.line(format!("{BOLD}{title}{BOLD:#} ({hint})"));
-    outline(page, sentences, "", 2);
-    page.gap();
-}
-
-/// The bytes shown of the beginning and of the end of a long operation.
-const BRIEF: [usize; 2] = [1_000, 500];
-
-/// Elides the middle of a long operation.
-fn brief(line: &str) -> Cow<'_, str> {
-    let [begin, end] = BRIEF;
-    if line.len() <= begin + end {
-        return Cow::Borrowed(line);
-    }
-    let (begin, end) = (line.floor_char_boundary(begin), line.ceil_char_boundary(line.len() - end));
-    let left_out = end - begin;
-    format!("{} … ({left_out} bytes: --verbose shows them) … {}", &line[..begin], &line[end..])
-        .into()
-}
-
-fn evidence(page: &mut Page, check: &Check, verbose: bool) {
-    let Evidence { operations, events, around, implies, events_in_around: marked, to_do, .. } =
-        Evidence::of(check);
-    if operations.is_empty() && events.is_empty() {
-        let mut shown = check.evidence.get(0).unwrap_or(&check.evidence).clone();
-        if let Some(fields) = shown.as_object_mut() {
-            fields.retain(|name, _| name != "finding" && (verbose || name != "more"));
-        }
-
-        outline(page, &shown, &check.reason, 2);
-        if !shown.is_null() {
-            page.gap();
-        }
-        return;
-    }
-    page.line(format!("{BOLD}Counterexample{BOLD:#}"));
-    for line in operations.iter().chain(&events) {
-        let line = if verbose { Cow::Borrowed(line.as_str()) } else { brief(line) };
-        page.hanging(2, 4, &line);
-    }
-    // This text explains why a non-linearizable sub-history makes the full history
-    // non-linearizable.
-    for text in implies.filter(|_| verbose).iter().chain(&to_do) {
-        page.paragraph(2, text);
-    }
-    page.gap();
-    if around.is_empty() {
-        return;
-    }
-    let end = match marked.last().copied() {
-        Some(last) if !verbose => last.saturating_add(1 + AFTER_LINES).min(around.len()),
-        _ => around.len(),
-    };
-    let begin = if verbose { 0 } else { end.saturating_sub(AROUND_LINES) };
-    page.line(format!("{BOLD}Context{BOLD:#} (> marks the counterexample)"));
-    for (at, line) in around.iter().enumerate().take(end).skip(begin) {
-        let mark = if marked.contains(&at) { ">" } else { "" };
-        page.hanging_item(2, (RED, mark), 4, 6, line);
-    }
-    if end - begin < around.len() {
-        page.paragraph(4, &format!("({} of {}: --verbose shows all)", end - begin, around.len()));
-    }
-    page.gap();
-}
-
-/// Writes evidence of any other shape, omitting strings that the reason contains.
-fn outline(page: &mut Page, evidence: &Json, reason: &str, indent: usize) {
-    match evidence {
-        Json::Null => {}
-        Json::Object(fields) => {
-            for (name, value) in fields {
-                match value {
-                    Json::Null => {}
-                    Json::Object(_) | Json::Array(_) if name != "key" => {
-                        page.item(indent, (DIM, &format!("{name}:")), indent + 2, "");
-                        outline(page, value, reason, indent + 2);
-                    }
-                    Json::String(text) if reason.contains(text.as_str()) => {}
-                    plain => {
-                        page.item(indent, (DIM, &format!("{name}:")), indent + 4, &text_of(plain));
-                    }
-                }
-            }
-        }
-        Json::Array(items) => {
-            for item in items {
-                match item {
-                    Json::Object(_) | Json::Array(_) => outline(page, item, reason, indent),
-                    plain => page.hanging(indent, indent + 2, &text_of(plain)),
-                }
-            }
-        }
-        plain => page.paragraph(indent, &text_of(plain)),
-    }
 }
 
 /// Writes the undecided checks, grouped by reason, with remedies.

@@ -111,9 +111,6 @@ fn a_page_does_not_take_the_node_of_a_final_read_for_its_value() {
 });
     scene.file("h.jsonl", String::from_iter(lines));
     scene.whitewater("check h.jsonl --model write-verify --report page.html").expect(1);
-    assert!(
-        std::fs::read_to_string(scene.path("page.html"))
-            .unwrap()
-            .contains("newer value, was null.")
-    );
+    let page = std::fs::read_to_string(scene.path("page.html")).unwrap();
+    assert!(page.contains(">read → null<") && !page.contains("&quot;n1&quot; → null"), "{page}");
 }

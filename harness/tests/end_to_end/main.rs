@@ -91,6 +91,7 @@ mod sql;
 mod state_lines;
 mod stdio;
 mod stores;
+mod stories;
 mod strangers;
 mod system_files;
 mod test_commands;

@@ -3,7 +3,7 @@
 #[path = "../../../report/tests/support/audit.rs"]
 mod audit;
 #[path = "../../../report/tests/support/mod.rs"]
-mod support;
+pub mod support;
 
 use std::path::Path;
 

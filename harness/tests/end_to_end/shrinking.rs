@@ -81,7 +81,7 @@ fn a_failure_that_does_not_reproduce_is_reported_and_not_shrunk() {
 
 #[test]
 #[ignore = "second tier"]
-fn a_shrink_confirms_first_and_its_timeline_has_the_final_read() {
+fn a_shrink_confirms_first_and_its_story_has_the_final_read() {
     let Some(scene) = shelf("shrunk-timeline") else { return };
     let steps = "op = [{ client = 0, at = '0s', f = 'write', key = 'k', value = 7 }]
         fault = [{ kind = 'kill-all', at = '100ms', for = '100ms' }]";
@@ -94,7 +94,7 @@ fn a_shrink_confirms_first_and_its_timeline_has_the_final_read() {
     );
 
     let done = scene.whitewater("shrink out/latest --out small.toml --budget 20s").expect(VALID);
-    assert!(done.stdout.contains("ms  read k -> null"), "{done}");
+    assert!(done.stdout.contains("n1 answers read k with null"), "{done}");
     let (_, later) = done.stderr.split_once("confirming the result").unwrap();
     assert!(later.contains("fails under more seeds"), "{done}");
 }

@@ -83,7 +83,7 @@ const TABLE: &[Row] = &[
     // its state.
     row("exits-later:6", "", &[VIOLATION],
         &[("unexpected-exit", "violation"), ("linearizable", "valid")],
-        &["node n1 exited unexpectedly", "exit code 3",
+        &["n1 exited unexpectedly", "exit code 3",
           "exiting after 6 requests, as asked"]),
     row("panics:6", "", &[VIOLATION],
         &[("unexpected-exit", "violation"), ("linearizable", "valid")],

@@ -1,19 +1,15 @@
 //! The pages of `serve` in Chromium, on a desktop and on a phone.
 
-#[expect(dead_code, reason = "the tests of the report use the rest")]
-#[path = "../../../report/tests/support/mod.rs"]
-mod chromium;
-
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use chromium::Browser;
 use nix::sys::signal::{Signal, kill};
 use results::evidence::FindingRecord;
 use results::exit_code::{VALID, VIOLATION};
 use results::{Check, RunVerdict};
 use serde_json::{Value as Json, json};
 
+use crate::pages::support::Browser;
 use crate::scene::{Running, Scene, read_json};
 use crate::support::wait_until;
 

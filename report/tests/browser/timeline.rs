@@ -227,7 +227,7 @@ fn the_page_opens_on_the_finding_of_its_fragment() {
     let last = audit::complaints(&mut browser, "anchors").pop().unwrap();
     audit::open(&mut browser, Path::new(&format!("{}#{last}", page.display())));
     assert_eq!(texts(&mut browser, ".labels .flag"), ["finding at 9.000 s"]);
-    browser.eval("location.hash = 'no-such-finding'");
+    browser.eval("location.hash = ''");
     browser
         .wait_for("document.querySelector('.labels .flag').textContent === 'finding at 0.050 s'");
 }

@@ -15,8 +15,7 @@ use crate::Check;
 /// full value.
 const VALUE_CHARS: usize = 400;
 
-/// If a witness's claim is shorter than this many bytes, the witness's summary also states what the
-/// node did.
+/// A witness's claim of fewer bytes, such as `goes back`, says too little to stand alone.
 const TERSE_BYTES: usize = 40;
 
 /// Defines a struct that can be read from any JSON: a field that is absent or has another type
@@ -74,7 +73,7 @@ lenient! {
         pub headline: Option<String>,
         /// Whether the violation is a consequence of another check's violation.
         pub implied: bool,
-        /// Advice for an undecided check.
+        /// Advice on a finding, or on how to decide a check.
         pub to_do: Option<String>,
         /// The budget that ran out before the check was decided.
         pub exhausted: Option<Budget>,
@@ -142,6 +141,8 @@ lenient! {
         pub around_places: Vec<Option<EventPlace>>,
         /// The indexes of the witnesses in `around`.
         pub events_in_around: Vec<usize>,
+        /// The log index that the violation concerns.
+        pub index: Option<u64>,
         /// The protocol family that defines the property.
         pub family: Option<String>,
         /// The name of the Raft group whose traces have the events.
@@ -331,7 +332,7 @@ impl Evidence {
         let places: Vec<EventPlace> = events.iter().map(place).collect();
         let summarise = |event: &Witness| {
             let action = around.iter().find(|other| place(other) == place(event));
-            summary(&event.node, &event.what, action.map(|it| it.what.as_str()))
+            summary(event, action)
         };
         let is_witness = |at: &usize| places.contains(&place(&around[*at]));
         Evidence {
@@ -387,13 +388,12 @@ impl Evidence {
     }
 }
 
-/// The summary of a witness. `claim` states the event's role in the violation, and `action` states
-/// what the node did.
-fn summary(node: &NodeId, claim: &str, action: Option<&str>) -> String {
-    match action {
-        Some(action) if claim.len() < TERSE_BYTES && claim != action => {
-            format!("{node} {action} ({claim})")
-        }
+/// The summary of a witness. Its claim states the event's role in the violation, and `action`
+/// states what the node did.
+fn summary(Witness { node, what: claim, .. }: &Witness, action: Option<&Witness>) -> String {
+    match action.filter(|_| claim.len() < TERSE_BYTES) {
+        Some(Witness { term: Some(term), what, .. }) => format!("{node}, in term {term}, {what}"),
+        Some(Witness { what, .. }) => format!("{node} {what}"),
         // The claim has its own subject, such as "its log".
         _ if claim.starts_with("its ") => format!("{node}: {claim}"),
         _ => format!("{node} {claim}"),

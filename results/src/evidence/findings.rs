@@ -10,6 +10,7 @@ use protocol::NodeId;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
+use super::wording::Wording;
 use crate::Check;
 
 const FINDING: &str = "finding";
@@ -42,6 +43,9 @@ pub struct FindingRecord {
     /// The later findings with its signature that are not listed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub repeats: Option<Repeats>,
+    /// Its parts for reports, if they are not just the headline and the rest of the reason.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wording: Option<Wording>,
 }
 
 /// Findings that a limit has left out.
@@ -137,6 +141,18 @@ impl FindingRecord {
     /// Stores it in a check that describes this finding alone.
     pub fn store(&self, check: &mut Check) {
         set(&mut check.evidence, FINDING, json!(self));
+    }
+}
+
+impl Wording {
+    /// The wording of a violated check's first finding. A reason that needs no shortening stands for
+    /// itself.
+    pub fn of(check: &Check) -> Wording {
+        let own = FindingRecord::of(check).and_then(|it| it.wording);
+        own.unwrap_or_else(|| match check.headline() {
+            Some(headline) => Wording { detail: check.detail(), ..Wording::new(headline) },
+            None => Wording::new(&check.reason),
+        })
     }
 }
 

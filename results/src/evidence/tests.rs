@@ -43,7 +43,7 @@ fn calls_agree_with_their_sentences() {
 fn a_terse_claim_is_summarised_with_its_action() {
     let events = [witness(6, "the first leader"), witness(64, "its log ends at index 4")];
     let evidence = Evidence::of_events(&events, &[witness(5, "votes"), witness(6, "leads term 3")]);
-    let expected = ["n2 leads term 3 (the first leader)", "n2: its log ends at index 4"];
+    let expected = ["n2, in term 3, leads term 3", "n2: its log ends at index 4"];
     assert_eq!(evidence.summaries, expected);
     assert_eq!(evidence.events_in_around, [1]);
 }

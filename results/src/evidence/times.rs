@@ -72,19 +72,24 @@ pub(crate) fn line_times(run: &RunDir, cited: &BTreeSet<u64>) -> BTreeMap<u64, u
 
 /// The times of trace events, in nanoseconds of the run. Events that the traces lack are omitted.
 pub fn event_times(run: &RunDir, places: &[EventPlace]) -> BTreeMap<EventPlace, u64> {
+    cited_events(run, places).into_iter().map(|(place, (time, _))| (place, time)).collect()
+}
+
+/// The same, each with its line of the trace.
+pub fn cited_events(run: &RunDir, places: &[EventPlace]) -> BTreeMap<EventPlace, (u64, Vec<u8>)> {
     let mut cited: BTreeMap<(&NodeId, u32), BTreeSet<u64>> = BTreeMap::new();
     for EventPlace { node, incarnation, seq } in places {
         cited.entry((node, *incarnation)).or_default().insert(*seq);
     }
-    let mut times = BTreeMap::new();
+    let mut found = BTreeMap::new();
     let clock = std::cell::LazyCell::new(|| RunTimes::read(run));
     for ((node, incarnation), events) in cited {
         // Events are numbered from 0 without gaps, one per line.
         let numbers = 0..=events.last().copied().unwrap_or(0);
         let lines = numbers.zip(clock.trace(run, node, incarnation, ALWAYS));
-        for (seq, (time, _)) in lines.filter(|(seq, _)| events.contains(seq)) {
-            times.insert(EventPlace { node: node.clone(), incarnation, seq }, time);
+        for (seq, timed) in lines.filter(|(seq, _)| events.contains(seq)) {
+            found.insert(EventPlace { node: node.clone(), incarnation, seq }, timed);
         }
     }
-    times
+    found
 }

@@ -3,10 +3,11 @@
 use serde_json::Value as Json;
 
 use super::RunManifest;
-use crate::RunVerdict;
+use crate::{Check, RunVerdict};
 
 /// The keys of evidence whose values quote the system under test.
-const QUOTING: [&str; 6] = ["log_tail", "line", "lines", "message", "details", "cause"];
+const QUOTING: [&str; 7] =
+    ["log_tail", "quotation", "line", "lines", "message", "details", "cause"];
 
 impl RunManifest {
     /// The name of a node's service; `SERVICE-N` for one of several replicas.
@@ -40,14 +41,20 @@ impl RunManifest {
         if self.services.is_empty() {
             return named;
         }
-        for (check, original) in named.checks.iter_mut().zip(&verdict.checks) {
-            let mut quotes = Vec::new();
-            collect_quotes(&original.evidence, false, &mut quotes);
-            check.reason = self.name_services(&check.reason, &quotes);
-            self.name_in(&mut check.evidence, &quotes);
-        }
+        named.checks = verdict.checks.iter().map(|it| self.name_check(it)).collect();
         for key in [RunVerdict::CAVEATS, RunVerdict::SITES, "exceptions"] {
             named.stats.get_mut(key).into_iter().for_each(|it| self.name_in(it, &[]));
+        }
+        named
+    }
+
+    /// The same for one check.
+    pub fn name_check(&self, check: &Check) -> Check {
+        let (mut named, mut quotes) = (check.clone(), Vec::new());
+        if !self.services.is_empty() {
+            collect_quotes(&check.evidence, false, &mut quotes);
+            named.reason = self.name_services(&check.reason, &quotes);
+            self.name_in(&mut named.evidence, &quotes);
         }
         named
     }

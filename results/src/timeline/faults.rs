@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use protocol::NodeId;
 
-use super::links::Graph;
+use super::links::{Graph, each_side};
 use super::{Step, listed};
 use crate::fault_group::Group;
 use crate::fault_log::{
@@ -15,7 +15,7 @@ use crate::power_loss::PowerLoss;
 use crate::{FaultEvent, FaultOp, Span};
 
 /// Longer lists of links are summarised.
-const LINKS_SHOWN: usize = 8;
+const LINKS_SHOWN: usize = 4;
 const LOST_WRITES_SHOWN: usize = 3;
 /// Faults are extended in steps of this length. A smaller delay is that of a timer.
 const EXTENSION_MIN_NS: u64 = 50_000_000;
@@ -214,6 +214,15 @@ fn injected_on_links(event: &FaultEvent, params: &LinkParams) -> String {
         (Some(LinkShape::Flap { down, up, .. }), Some(effect)) => {
             format!("{}, repeatedly: {down} down, {up} up", link_effect(params, effect))
         }
+        (_, Some(LinkEffect::Block | LinkEffect::Cut))
+            if event.group() == Some(Group::ClientLinks) =>
+        {
+            let links = params.links.as_deref().unwrap_or_default();
+            format!("clients' traffic is blocked on {}", Graph::of(links).summary())
+        }
+        (_, Some(effect)) if event.fault == "partition-bridge" && !event.targets.is_empty() => {
+            format!("{}, which both reach {}", link_effect(params, effect), names(&event.targets))
+        }
         (_, Some(effect)) => link_effect(params, effect),
         (_, None) => format!("fault {}", event.fault),
     }
@@ -230,8 +239,8 @@ fn link_effect(params: &LinkParams, effect: &LinkEffect) -> String {
 
     match effect {
         Block | Cut => match graph.sides().as_deref() {
-            Some([one, other]) => format!("{one} and {other} cannot reach each other"),
-            Some(sides) => format!("the sides {} cannot reach each other", sides.join(" | ")),
+            Some([one, other]) => format!("a partition separates {one} from {other}"),
+            Some(sides) => format!("a partition separates {} from each other", each_side(sides)),
             None => format!("all traffic is blocked on {links}"),
         },
         Withhold { types } if types.is_empty() => {
@@ -249,11 +258,11 @@ fn link_effect(params: &LinkParams, effect: &LinkEffect) -> String {
         Fragment { .. } => format!("data arrives in tiny segments on {links}"),
         Corrupt { .. } => format!("random bits flip on {links}"),
         LoseReply { .. } => format!("random replies are lost on {links}"),
-        Drop { .. } => format!("messages are subject to drop on {links}"),
-        Delay { .. } => format!("messages are subject to delay on {links}"),
-        Duplicate { .. } => format!("messages are subject to duplicate on {links}"),
-        Reorder { .. } => format!("messages are subject to reorder on {links}"),
-        Replay { .. } => format!("messages are subject to replay on {links}"),
+        Drop { .. } => format!("messages are randomly dropped on {links}"),
+        Delay { .. } => format!("messages are delayed on {links}"),
+        Duplicate { .. } => format!("messages are randomly duplicated on {links}"),
+        Reorder { .. } => format!("messages are randomly reordered on {links}"),
+        Replay { .. } => format!("messages are randomly delivered again later on {links}"),
     }
 }
 

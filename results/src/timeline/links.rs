@@ -45,7 +45,7 @@ impl<'a> Graph<'a> {
             Some(sides) if sides.len() == self.0.len() => {
                 format!("all links between {}", sides.join(", "))
             }
-            Some(sides) => format!("the links between {}", sides.join(" | ")),
+            Some(sides) => format!("the links between {}", each_side(&sides)),
             None => {
                 let groups = self.groups().into_iter().filter(|(_, to)| !to.is_empty());
                 let parts = groups.map(|(from, to)| {
@@ -58,6 +58,15 @@ impl<'a> Graph<'a> {
                 format!("the links {}", Vec::from_iter(parts).join("; "))
             }
         }
+    }
+}
+
+/// Lists sides as `a, b and {c, d}`.
+pub(super) fn each_side(sides: &[String]) -> String {
+    let side = |it: &String| if it.contains(", ") { format!("{{{it}}}") } else { it.clone() };
+    match Vec::from_iter(sides.iter().map(side)).split_last() {
+        Some((last, others)) => format!("{} and {last}", others.join(", ")),
+        None => String::new(),
     }
 }
 
@@ -77,9 +86,9 @@ mod tests {
     #[test]
     fn links_are_named_by_their_sides_or_else_by_their_senders() {
         for (links, expected) in [
-            ("ab ba ac ca", "the links between a | b, c"),
+            ("ab ba ac ca", "the links between a and {b, c}"),
             ("ab ba ac ca bc cb", "all links between a, b, c"),
-            ("ab ba ac ca ad da bd db cd dc", "the links between a | d | b, c"),
+            ("ab ba ac ca ad da bd db cd dc", "the links between a, d and {b, c}"),
             ("ac bc ad bd", "the links from a, b to c, d"),
             ("ab ba ac", "the links from a to b, c; from b to a"),
         ] {

@@ -6,7 +6,7 @@ use protocol::NodeId;
 use serde_json::Value as Json;
 
 use super::Step;
-use crate::calls::ApiCalls;
+use crate::calls::{ApiCall, ApiCalls};
 use crate::evidence::{Evidence, FindingRecord, line_times};
 use crate::ops::Op;
 use crate::{Check, RunDir};
@@ -166,6 +166,15 @@ impl Subject {
             || self.cited.iter().any(is_repeated)
     }
 
+    /// The operator's calls before the onset, except those on other objects.
+    pub fn operator_calls(&self, run: &RunDir) -> Vec<ApiCall> {
+        let mut calls = ApiCalls::of_operator(run);
+        calls.retain(|it| {
+            it.time <= self.onset && it.key.as_deref().is_none_or(|key| self.has_key(&key.into()))
+        });
+        calls
+    }
+
     /// The latest writes to the finding's objects and the latest calls of the operator, of each
     /// kind, in time order. The counterexample's own operations are omitted.
     pub fn lead_up(&self, run: &RunDir) -> Vec<Step> {
@@ -191,14 +200,9 @@ impl Subject {
                 );
             }
         }
-        for call in ApiCalls::of_operator(run).into_iter().filter(|it| it.time <= self.onset) {
-            if call.key.as_deref().is_none_or(|key| self.has_key(&key.into())) {
-                let has_failed = call.results.iter().any(|it| it.1.is_err());
-                keep(
-                    format!("{} {has_failed}", call.name),
-                    Step::new(call.time, "", call.to_string()),
-                );
-            }
+        for call in self.operator_calls(run) {
+            let has_failed = call.results.iter().any(|it| it.1.is_err());
+            keep(format!("{} {has_failed}", call.name), Step::new(call.time, "", call.to_string()));
         }
         let mut steps = Vec::from_iter(kinds.into_values().flatten());
         steps.sort_by(|a, b| (a.time, &a.text).cmp(&(b.time, &b.text)));

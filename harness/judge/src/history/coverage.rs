@@ -34,8 +34,9 @@ pub fn qualify(checks: &mut Vec<Checked>, tally: &Tally) {
         let limit = "real-time order between processes (the history has no invocations)";
         add_not_covered(checks, limit);
         for check in checks.iter_mut().filter(|check| check.verdict == CheckVerdict::Violation) {
-            check.reason +=
-                "; the history has no invocations: its lines are taken as the order of completion";
+            check.add_note(
+                "the history has no invocations: its lines are taken as the order of completion",
+            );
         }
     }
 }

@@ -295,7 +295,7 @@ impl HistoryFile<'_> {
 
         let (mut checks, failures) = found.checks(self.watch, &Entries::new());
         if let Some(hint) = initial_value::hint(&request, &found, self.watch) {
-            checks[0].reason += &format!("; {hint}");
+            checks[0].add_note(&hint);
         }
         checks.extend(Check::not_covered(&found.not_covered()).map(Checked::from));
 

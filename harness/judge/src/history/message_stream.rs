@@ -5,7 +5,7 @@ use std::sync::Arc;
 use checker::history::{HistoryBuilder, Operation, Outcome};
 use checker::message_stream::{self, Judgement, NAME, Violation};
 use cluster::words::plural;
-use results::evidence::Evidence;
+use results::evidence::{Evidence, Wording};
 use results::history::{HistoryReader, HistorySource};
 use results::{Check, CheckVerdict};
 
@@ -87,10 +87,19 @@ fn finding(violation: &Violation) -> Finding {
     evidence.circumstance = violation.circumstance.map(str::to_owned);
     let reason = abridged(&format!("{} in {}", violation.anomaly, violation.why));
 
+    let wording = super::damage::of(violation.anomaly).map(|damage| {
+        // What was unavailable is only the check's own probe.
+        match violation.anomaly.starts_with("unavailable-") {
+            true => Wording { detail: abridged(&violation.why), ..Wording::new(damage) },
+            false => Wording::new(abridged(&format!("{damage}, in {}", violation.why))),
+        }
+    });
+
     // The onset of a series of failed attempts is its first attempt, which is looked up later.
     let has_reply = violation.operations.iter().any(|it| matches!(it.outcome, Outcome::Ok(_)));
     Finding {
         onset_line: has_reply.then_some(violation.line),
+        wording,
         ..Finding::of_anomaly(NAME, reason, evidence)
     }
 }

@@ -4,6 +4,7 @@ mod accesses;
 mod ambiguous_model;
 pub(super) mod checker_choice;
 mod coverage;
+mod damage;
 pub(super) mod durability;
 pub(super) mod events;
 pub(super) mod file;

@@ -11,7 +11,7 @@ use checker::revisioned::{self, Judgement, NAME, OPERATIONS, Violation};
 use checker::value::Value;
 use cluster::words::truncate;
 use protocol::NodeId;
-use results::evidence::Evidence;
+use results::evidence::{Evidence, Wording};
 use results::history::{HistoryReader, HistorySource, read_messages};
 use results::{Check, CheckVerdict, shown};
 
@@ -223,7 +223,10 @@ fn finding(
     let observers: BTreeSet<&NodeId> = observers.filter_map(node_of).collect();
     let replies = operations.clone().filter(|it| matches!(it.outcome, Outcome::Ok(_)));
     let others = replies.filter_map(node_of).filter(|it| !observers.contains(it)).collect();
-    let reason = reason(violation, &observers, &others);
+    let name = guarantee.name();
+    let wording = super::damage::of(name)
+        .map(|damage| Wording::new(describe(damage, violation, &observers, &others)));
+    let reason = describe(&format!("{name} violated"), violation, &observers, &others);
 
     let mut evidence = Evidence::of_operations(operations.clone());
     evidence.operations = operations.clone().map(|it| sentence(it, source)).collect();
@@ -237,12 +240,14 @@ fn finding(
     Finding {
         keys: key.iter().map(|key| Value::text(key).to_string()).collect(),
         onset_line: Some(violation.line),
+        wording,
         ..Finding::of_anomaly(NAME, reason, evidence)
     }
 }
 
 /// `others` served the replies that the `observers` contradict. Either side may be the faulty one.
-fn reason(
+fn describe(
+    what: &str,
     violation: &Violation,
     observers: &BTreeSet<&NodeId>,
     others: &BTreeSet<&NodeId>,
@@ -254,10 +259,10 @@ fn reason(
         }
     };
 
-    let Violation { guarantee, revision, key, why, .. } = violation;
-    let (name, on_nodes) = (guarantee.name(), named(" on", observers));
+    let Violation { revision, key, why, .. } = violation;
+    let on_nodes = named(" on", observers);
     let on_key = key.as_ref().map_or_else(String::new, |key| format!(", key {}", Value::text(key)));
-    abridged(&format!("{name} violated{on_nodes} at revision {revision}{on_key}: {why}"))
+    abridged(&format!("{what}{on_nodes} at revision {revision}{on_key}: {why}"))
         + &named("; this contradicts a reply of", others)
 }
 

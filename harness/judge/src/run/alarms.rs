@@ -15,6 +15,7 @@ use cluster::system::test_commands::ENTRYPOINT;
 use protocol::NodeId;
 use results::assertions::CLIENT_PROGRAM;
 use results::evidence::Repeats;
+use results::evidence::Wording;
 use results::marks::RunTimes;
 use results::{Check, CheckVerdict, RunDir};
 use rustc_hash::{FxBuildHasher, FxHashMap};
@@ -91,6 +92,10 @@ impl Alarm {
 
         Finding {
             repeats: self.has_repeats.then(Repeats::default),
+            wording: Some(Wording {
+                quotation: self.stacks.clone(),
+                ..Wording::new(format!("{node} logged: {text}"))
+            }),
             ..Finding::of_record(LOG_ALARMS, self.signature.clone(), reason, json!([self]))
                 .at(Some(&self.node), self.time)
         }

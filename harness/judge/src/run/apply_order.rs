@@ -12,7 +12,7 @@ use std::io::{self, BufRead as _, BufReader};
 use cluster::manifest::Manifest;
 use cluster::words::plural;
 use protocol::NodeId;
-use results::evidence::Evidence;
+use results::evidence::{Evidence, Wording};
 use results::marks::RunTimes;
 use results::{Check, CheckVerdict, RunDir};
 use serde::Deserialize;
@@ -142,7 +142,9 @@ pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<C
     let mut found = Vec::new();
     for (Logged { node, offset, .. }, Mistake { anomaly, event, rule }) in mistakes(&all) {
         let signature = Signature::of_anomaly(APPLY_ORDER, anomaly, None);
-        let finding = Finding::new(APPLY_ORDER, signature, rule, Evidence::default());
+        let evidence = Evidence { to_do: Some(rule.clone()), ..Evidence::default() };
+        let wording = Some(Wording::new(&event));
+        let finding = Finding { wording, ..Finding::new(APPLY_ORDER, signature, rule, evidence) };
         found.push(finding.with_headline(&event).at(Some(node), clock.of_log(node, *offset)));
     }
     found.sort_by_key(|it| it.time_ns.unwrap_or(u64::MAX));

@@ -17,6 +17,7 @@ use cluster::programs::runner::{DIRECTORY, HISTORY};
 use cluster::system::test_commands::ENTRYPOINT;
 use results::assertions::Assertions;
 use results::coverage::Scanned;
+use results::evidence::Wording;
 use results::history::{HistoryReader, HistorySource};
 use results::manifest::RunOutcome;
 use results::{Check, CheckVerdict, RunDir, RunVerdict};
@@ -64,8 +65,11 @@ fn finding(failure: &CommandFailure) -> Finding {
     let CommandFailure { time, name, status, log_tail, .. } = failure;
     let record = json!({ "time": time, "message": name, "status": status, "log_tail": log_tail });
     let signature = Signature::new(COMMANDS, format!("{name}, {status}"));
-    Finding::of_record(COMMANDS, signature, describe(failure), json!([record]))
-        .at(None, Some(*time))
+    let quotation = crash_log::innermost_frames(log_tail);
+    let wording = Some(Wording { quotation, ..Wording::new(describe(failure)) });
+
+    let found = Finding::of_record(COMMANDS, signature, describe(failure), json!([record]));
+    Finding { wording, ..found.at(None, Some(*time)) }
 }
 
 /// The check `commands`.
@@ -205,7 +209,10 @@ pub fn history_checks(run: &RunDir, manifest: &Manifest, options: Options) -> Ve
                 continue;
             };
 
-            found.all.iter_mut().for_each(|it| it.check.reason += &format!(" (in {name})"));
+            for finding in &mut found.all {
+                finding.check.reason += &format!(" (in {name})");
+                finding.wording.iter_mut().for_each(|it| it.add(&format!("The history is {name}")));
+            }
             let doubtful = Vec::from_iter(found.all.extract_if(.., |it| doubts.may_explain(it)));
             if let Some(first) = doubtful.first() {
                 let why = "a command was killed, and its missing operations may explain this";

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use checker::invariants::with_restart;
 use cluster::host::crash_log;
 use cluster::manifest::{ChildCrash, Manifest};
+use results::evidence::Wording;
 use results::fault_log::{FaultEvent, FaultEvidence};
 use results::manifest::UnexpectedExit;
 use results::{Check, CheckVerdict};
@@ -55,13 +56,19 @@ impl Exit {
             "{subject} {who} exited unexpectedly {seconds:.3} s into the run{origin}: {status}{said}"
         );
 
+        let subject = if self.is_of_child { "A child process of " } else { "" };
+        let wording = Some(Wording {
+            quotation: crash_log::innermost_frames(log_tail),
+            ..Wording::new(format!("{subject}{who} exited unexpectedly{origin} ({status}){said}"))
+        });
+
         let by_log = Signature::of_exit(status, log_tail);
         let (signature, aliases) = match &self.signature {
             Some(traced) => (traced.clone(), vec![by_log]),
             None => (by_log, Vec::new()),
         };
         let found = Finding::of_record(UNEXPECTED_EXIT, signature, reason, json!([self]));
-        Finding { aliases, ..found.at(Some(node), Some(*time)) }
+        Finding { aliases, wording, ..found.at(Some(node), Some(*time)) }
     }
 }
 

@@ -153,8 +153,10 @@ fn of_samples(run: &RunDir, invariant: Invariant, violation: &Violation) -> Find
     let evidence = Evidence { seen_ns, ..Evidence::of_samples(events) };
 
     let mut found = finding(invariant.name(), violation, evidence);
-    found.check.reason += ". The only evidence is these replies (status.jsonl), so the bug may \
-                           also be in how the status is reported";
+    let caveat = "The only evidence is these replies (status.jsonl), so the bug may also be in how \
+                  the status is reported";
+    found.check.reason += &format!(". {caveat}");
+    found.wording.iter_mut().for_each(|it| it.add(caveat));
     found.with_headline(headline)
 }
 

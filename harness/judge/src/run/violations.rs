@@ -1,7 +1,7 @@
 //! Converts the results of invariants and properties into findings and checks.
 
 use checker::invariants::{Anomaly, Extent, Outcome, Violation};
-use results::evidence::Evidence;
+use results::evidence::{Evidence, Wording};
 use results::{Check, CheckVerdict};
 
 use crate::finding::{Examined, Finding};
@@ -18,9 +18,12 @@ pub fn finding(check: &str, violation: &Violation, mut evidence: Evidence) -> Fi
         evidence.to_do = Some(KEPT_SUFFIX_ADVICE.to_owned());
     }
 
-    // The citation comes last, because titles take the first sentence of a reason.
-    let citation = citation.map_or(String::new(), |it| format!(". See {it}"));
-    let mut finding = Finding::of_anomaly(check, format!("{}{citation}", violation.why), evidence);
+    evidence.index = violation.focus.idx;
+
+    let reference = citation.map_or(String::new(), |it| format!(". See {it}"));
+    let mut finding = Finding::of_anomaly(check, format!("{}{reference}", violation.why), evidence);
+    finding.wording =
+        Some(Wording { citation: citation.map(str::to_owned), ..Wording::new(&violation.why) });
     finding.nodes.extend(violation.nodes.iter().cloned());
     finding
 }

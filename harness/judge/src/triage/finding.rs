@@ -6,7 +6,7 @@
 
 use cluster::nemesis::needs::Steps;
 use cluster::secrets::seen;
-use results::evidence::{Examined, Omitted};
+use results::evidence::{Examined, Omitted, Wording};
 use serde::{Deserialize, Serialize};
 
 use crate::Suspicion;
@@ -25,6 +25,9 @@ pub struct StoredFinding {
     /// The reason for reports, if it has a secret. Known failures are matched with the exact one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub masked_reason: Option<String>,
+    /// Its parts for reports, without secrets; `None` if the reason stands for itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wording: Option<Wording>,
     /// The faults before it, and the operations on its keys; empty if they are unknown.
     #[serde(default, skip_serializing_if = "Steps::is_empty")]
     pub steps: Steps,

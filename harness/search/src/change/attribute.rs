@@ -301,7 +301,7 @@ impl Attributor<'_> {
         let omitted = (earlier > 0).then(|| format!("({earlier} earlier steps)"));
         Ok(Conclusion {
             scenario: Some(self.out.to_owned()),
-            reason: text(&violation.check.reason),
+            reason: text(&results::evidence::Wording::of(&violation.check).paragraph()),
             size: size(&shown.scenario),
             steps: omitted
                 .into_iter()

@@ -39,10 +39,7 @@ impl Report<'_> {
         let Conclusion { reason, doubt, size, first_difference, scenario, .. } = self.conclusion;
         let prose = |label, text| Fact { label, text, is_code: false };
         let verbatim = |label, text| Fact { label, text, is_code: true };
-        let mut facts = vec![
-            prose("finding", issue::damage::without_proof(reason)),
-            prose("size", size.clone()),
-        ];
+        let mut facts = vec![prose("finding", reason.clone()), prose("size", size.clone())];
 
         let Rates { candidate, base } = self.conclusion.rates;
         if candidate.runs > 0 {

@@ -4,19 +4,19 @@
 //! and [`trials`] measures how readily it occurs. All text from the run goes through
 //! [`cluster::words::markdown`].
 
-pub mod damage;
+mod expected;
 mod script;
 mod setup;
 mod shell;
 mod sql;
 mod step;
 mod steps;
+mod title;
 pub mod trials;
 
 pub use script::confirmation::TIME_LIMIT as SCRIPT_TIME_LIMIT;
 pub use steps::{OF_ALL_NODES, fault_name};
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
@@ -29,9 +29,9 @@ use judge::causes::{causes, findings};
 use judge::finding::Finding;
 use judge::signature::Signature;
 use judge::{KNOWN_BUGS, LIVENESS, REPLICAS};
-use report::outline::{Outline, seconds};
+use report::story::log_lines::{self, Severity};
+use report::story::{Story, seconds};
 use results::evidence::Evidence;
-use results::marks::RunTimes;
 use results::timeline::Subject;
 use results::{Check, RunDir, RunVerdict, Settings, derived};
 
@@ -47,13 +47,9 @@ pub(crate) const NO_FAULT: &str = "no fault";
 /// It also tells a page from a user's own file.
 const INTRODUCTION: &str = "The fault-injection tool whitewater found this.";
 
-const TITLE_CHARS: usize = 160;
 const LINE_CHARS: usize = 500;
 const LOG_LINES: usize = 10;
 const CONSEQUENCES_MAX: usize = 16;
-/// Marks of a log line's severity, the highest first.
-const SEVERITIES: [&[&str]; 2] =
-    [&["panic", "fatal", "[ftl]", "[err", "\"error\",", " error "], &["warn", "[wrn]"]];
 
 /// Where the page of a shrunk scenario is written.
 pub fn beside(scenario: &Path) -> PathBuf {
@@ -82,20 +78,17 @@ impl Issue {
         let manifest = Manifest::read(&run.manifest())?;
         let subject = Subject::of(run, check);
 
-        // Advice on the system file means nothing to the product's maintainers.
-        let reason = &check.reason;
-        let sentences = reason.split(". ").enumerate();
-        let sentences = sentences.filter(|(at, text)| *at == 0 || !text.contains("`promises."));
-        let sentences = Vec::from_iter(sentences.map(|(_, text)| text));
+        let (reason, story) = (&check.reason, Story::of(run, &manifest, check));
         let trigger = steps::trigger(run, &manifest, subject.onset);
         let after = trigger
             .as_ref()
             .filter(|it| *it != NO_FAULT)
             .map(|it| format!(", after {it}"))
             .unwrap_or_default();
-        let headline = damage::title(&check.name, reason, TITLE_CHARS);
-        let context = damage::context(check, &headline);
-        let title = format!("{}: {headline}{context}{after}", setup::product(run, &manifest));
+        let secrets = Secrets::of_run(run);
+        let mask = secrets.mask();
+        let headline = title::of(check, &story.wording.summary, &|it| mask.text(it));
+        let title = format!("{}: {headline}{after}", setup::product(run, &manifest));
 
         // A solution of the lab is no server without whitewater's adapter.
         let is_standalone = !manifest.internal.has_apply_lines;
@@ -104,9 +97,7 @@ impl Issue {
         if check.outside_model {
             head += "\nThe steps include faults that the system does not claim to tolerate.\n";
         }
-        let (secrets, outline) = (Secrets::of_run(run), Outline::of(run, &manifest, check));
-        let mask = secrets.mask();
-        let diagram = report::mermaid::lines(&outline, &|it| mask.text(it));
+        let diagram = report::mermaid::lines(&story, &|it| mask.text(it));
         let mut text = String::new();
         if !diagram.is_empty() {
             let _ = write!(text, "\n{}", block("mermaid", &diagram));
@@ -128,15 +119,15 @@ impl Issue {
         text += &setup::attachments(run, &manifest, &text);
 
         text += "\n## What happened\n\n";
-        let expected = damage::of(&check.name, &check.reason).expected;
+        let expected = expected::of(check);
         if !expected.is_empty() {
             let _ = writeln!(text, "Expected: {expected}.\n");
         }
-        let _ = writeln!(
-            text,
-            "Observed: {}",
-            escaped(&truncate(&sentences.join(". "), 4 * LINE_CHARS))
-        );
+        // Advice on the system file would mean nothing to the product's maintainers.
+        let observed = truncate(&story.wording.paragraph(), 4 * LINE_CHARS);
+        let source = story.wording.citation.as_ref().map(|it| format!(" See {it}."));
+        let observed = results::evidence::sentence(&observed) + &source.unwrap_or_default();
+        let _ = writeln!(text, "Observed: {}", escaped(&observed));
 
         let evidence = Evidence::of(check);
         let cited = seen
@@ -161,12 +152,17 @@ impl Issue {
         );
 
         let others = causes(verdict).into_iter().filter(|it| it.check.reason != check.reason);
-        list(&mut text, "The same run also showed", others.map(|it| it.check.reason.clone()));
+        list(
+            &mut text,
+            "The same run also showed",
+            others.map(|it| results::evidence::Wording::of(&it.check).summary),
+        );
 
         if let Some(log) =
             evidence.records().first().map(|it| &it.log_tail).filter(|it| !it.is_empty())
         {
-            let from = log.iter().position(|it| severity(it) == Some(0)).unwrap_or(0);
+            let from =
+                log.iter().position(|it| Severity::of(it) == Some(Severity::Error)).unwrap_or(0);
             let crash = Vec::from_iter(log[from..].iter().map(|it| truncate(it, 4 * LINE_CHARS)));
             let _ = write!(text, "\nThe log ends with:\n\n{}", block("text", &crash));
         }
@@ -176,7 +172,7 @@ impl Issue {
         list(
             &mut text,
             "The rarest warnings and errors before it were",
-            log_lines(run, &manifest, &subject).into_iter(),
+            rare_lines(run, &manifest, &subject),
         );
 
         for (stat, verb) in KNOWN_BUGS.into_iter().zip(["matches", "may be"]) {
@@ -307,52 +303,14 @@ fn list(text: &mut String, introduction: &str, lines: impl Iterator<Item = Strin
     }
 }
 
-/// The index in [`SEVERITIES`] of a log line, judged by its start.
-fn severity(line: &str) -> Option<usize> {
-    let start = truncate(line, 80).to_lowercase();
-    SEVERITIES.iter().position(|marks| marks.iter().any(|it| start.contains(it)))
-}
-
-/// Log lines that differ only in their values. The gravest and rarest kind sorts first.
-#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
-struct LineKind {
-    is_routine: bool,
-    severity: usize,
-    count: u64,
-    latest: TimedLine,
-}
-
-#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
-struct TimedLine {
-    time: u64,
-    text: String,
-}
-
-/// The latest line of each of the rarest kinds of error and warning, in time order. Kinds that also
-/// occurred while the cluster started are routine, and are omitted.
-fn log_lines(run: &RunDir, manifest: &Manifest, subject: &Subject) -> Vec<String> {
-    let (clock, ready) = (RunTimes::read(run), manifest.times.ready.unwrap_or(0));
-    let mut kinds: BTreeMap<String, LineKind> = BTreeMap::new();
-    for node in &manifest.nodes {
-        for (time, line) in clock.log(run, node, 0..=subject.time) {
-            let line = String::from_utf8_lossy(&line);
-            let Some(severity) = severity(&line) else { continue };
-            let line = truncate(line.trim_end(), LINE_CHARS);
-            let words = line.split(|it: char| !it.is_alphanumeric());
-            let kind = words.filter(|it| it.chars().all(char::is_lowercase)).take(24).collect();
-
-            let seen = kinds.entry(kind).or_default();
-            let line = TimedLine { time, text: format!("{} {node}: {line}", seconds(time)) };
-            seen.is_routine |= time < ready;
-            seen.severity = severity;
-            seen.count += 1;
-            seen.latest = line.max(std::mem::take(&mut seen.latest));
-        }
-    }
-
-    let mut kinds = Vec::from_iter(kinds.into_values().filter(|it| !it.is_routine));
-    kinds.sort();
-    let mut lines = Vec::from_iter(kinds.into_iter().take(LOG_LINES).map(|it| it.latest));
-    lines.sort();
-    lines.into_iter().map(|it| it.text).collect()
+/// The rarest kinds of error and warning before a finding, in time order.
+fn rare_lines(
+    run: &RunDir,
+    manifest: &Manifest,
+    subject: &Subject,
+) -> impl Iterator<Item = String> {
+    let mut lines = log_lines::rarest(run, manifest, subject.time);
+    lines.truncate(LOG_LINES);
+    lines.sort_by_key(|it| it.time);
+    lines.into_iter().map(|it| format!("{} {}: {}", seconds(it.time), it.node, it.text))
 }

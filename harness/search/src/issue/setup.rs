@@ -22,7 +22,7 @@ const BUILD: &str = "/tmp/build";
 pub(super) fn product(run: &RunDir, manifest: &Manifest) -> String {
     let name = Path::new(without_version(&manifest.scenario.system));
     let is_generic = |it: &&std::ffi::OsStr| ["system", "compose"].iter().any(|name| it == name);
-    let declared = manifest.internal.system_name.as_ref().map(std::ffi::OsStr::new);
+    let declared = manifest.system_name.as_ref().map(std::ffi::OsStr::new);
     let own = declared.into_iter().chain(name.file_stem()).find(|it| !is_generic(it));
     let name = own.or(name.parent().and_then(Path::file_name)).unwrap_or(name.as_os_str());
     let reported = judge::server_version(run, manifest).map(|it| format!("({it})"));

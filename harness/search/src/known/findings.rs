@@ -16,6 +16,7 @@ use judge::triage::finding::StoredFinding;
 use judge::triage::known::Known;
 use judge::triage::trial::{Observation, Wanted};
 use results::evidence::Omitted;
+use results::evidence::Wording;
 use results::fault_log::read_fault_log;
 use results::ops::Op;
 use results::{CheckVerdict, FaultOp, RunDir, RunVerdict};
@@ -55,6 +56,12 @@ fn cause(found: &Finding, examined: Examined, steps: Steps) -> StoredFinding {
         true => crash_log::cause(&it.log_tail).map(|line| seen::masked(&line)),
         false => it.stacks.is_empty().then(|| seen::masked(&it.text)),
     });
+    let Wording { summary, detail, .. } = Wording::of(&found.check);
+    let wording = (summary != *reason).then(|| Wording {
+        detail: cut(&seen::masked(&detail)),
+        ..Wording::new(cut(&seen::masked(&summary)))
+    });
+
     let mut aliases = found.aliases.iter().cloned();
     StoredFinding {
         signature: found.signature.clone(),
@@ -62,6 +69,7 @@ fn cause(found: &Finding, examined: Examined, steps: Steps) -> StoredFinding {
         further_aliases: aliases.collect(),
         reason: cut(reason),
         masked_reason: masked(reason).map(|it| cut(&it)),
+        wording,
         steps_of_repeats: steps.iter().filter(is_shared).collect(),
         steps,
         omitted,

@@ -192,6 +192,7 @@ impl Prepared {
             outside_model: self.faults.outside.clone(),
             twins: byzantine.pairs(),
             byzantine: [byzantine.originals, byzantine.twins].concat(),
+            system_name: Some(self.built.system.name.clone()),
             system_version: self.built.system.version.clone().filter(|_| self.binary().is_none()),
             status_is_a_hint: is_foreign && self.built.system.model.family != "raft",
             observed: traces && self.built.system.is_observed(),
@@ -239,7 +240,6 @@ impl Prepared {
         manifest.internal.needs_majority = self.built.system.model.needs_majority;
         manifest.internal.commit = release::commit().map(str::to_owned);
         manifest.internal.schedule = Some(release::SCHEDULE);
-        manifest.internal.system_name = Some(self.built.system.name.clone());
         manifest.internal.evidence =
             self.scenario.expect.as_ref().and_then(|it| it.evidence.clone());
         manifest.internal.changed_options = self.changed_options(seed);

@@ -12,11 +12,12 @@ use judge::finding::Finding;
 use judge::signature::Signature;
 use judge::triage::recurrence::{Measurement, needed};
 use judge::triage::statistics::Rate;
+use report::story::Story;
 use results::evidence::Evidence;
 use results::ops::Op;
 use results::script::{Expectation, FailureEvidence};
 use results::timeline::{self, Detail};
-use results::{RunDir, RunVerdict, Settings};
+use results::{RunDir, RunManifest, RunVerdict, Settings};
 
 use super::job::Job;
 use crate::executor::launcher::{Launcher, shows_failure};
@@ -142,7 +143,7 @@ impl Shrunk {
 
         let rate = match self.depends_on_seed() {
             Some(true) => {
-                format!("It fails with only {failed} of {runs} other seeds.")
+                format!("It fails with {failed} of {runs} other seeds.")
             }
             Some(false) => format!("It also fails with {failed} of {runs} other seeds."),
             None => {
@@ -222,6 +223,8 @@ pub struct Confirmation {
     pub rate: Rate,
     /// The timeline of the first run that failed.
     pub steps: Vec<Step>,
+    /// The story of its failure.
+    pub story: Option<Story>,
     /// The violated check of that run.
     pub violated: Option<results::Check>,
     /// What preceded that violation.
@@ -267,6 +270,8 @@ impl Confirmation {
         confirmation.violated = Some(violation.clone());
         confirmation.before = steps_before(run, std::slice::from_ref(finding)).remove(0);
         confirmation.issue = Issue::of(run, verdict, violation).ok();
+        let manifest = RunManifest::read(&run.manifest()).ok();
+        confirmation.story = manifest.map(|it| Story::of(run, &it, violation));
 
         let line = |it: timeline::Step| Step { time: Some(it.time), text: it.text };
         let untimed = |text| Step { time: None, text };

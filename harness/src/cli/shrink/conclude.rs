@@ -1,4 +1,4 @@
-//! Prints the result of `whitewater shrink`: the timeline of the smallest failing scenario, how
+//! Prints the result of `whitewater shrink`: the story of the smallest failing scenario, how
 //! often it fails, and the text that would accept it as a known failure.
 
 use std::collections::BTreeSet;
@@ -15,14 +15,14 @@ use serde_json::json;
 
 use super::super::output::{BOLD, DIM, RED};
 use super::super::text::Page;
-use super::super::verdict_text::{TEXT_AT, plural, shown, typed};
+use super::super::verdict_text::{TEXT_AT, plural, shown, typed, violation};
 use super::super::{Format, output};
 
 /// The column at which the text of a timeline step begins.
 const STEP_AT: usize = 14;
 
 /// Prints the result and returns the exit code. `met` has the signatures of all runs.
-pub fn conclude(shrunk: &Shrunk, met: &BTreeSet<Signature>, format: Format) -> u8 {
+pub fn conclude(shrunk: &Shrunk, met: &BTreeSet<Signature>, format: Format, verbose: bool) -> u8 {
     let Shrunk { path, scenario, check, runs, elapsed, is_minimal, confirmation, .. } = shrunk;
     let Confirmation { rate, steps, .. } = confirmation;
     let text = |entry: Suggestion| entry.text(machine::unix_ns() / 1_000_000);
@@ -57,6 +57,7 @@ pub fn conclude(shrunk: &Shrunk, met: &BTreeSet<Signature>, format: Format) -> u
         Format::Text => {
             let mut page = output::results_page();
             let size = if shrunk.is_smaller() { size(scenario) } else { shrunk.reduction() };
+            tell(&mut page, shrunk, verbose);
             describe(&mut page, shrunk, &size, &shrunk.how_often());
             if scenario.bug.is_empty() {
                 suggest(
@@ -88,25 +89,28 @@ fn suggest(page: &mut Page, advice: &str, entries: &[String]) {
     }
 }
 
-/// Writes the timeline, the size and the next steps.
-fn describe(page: &mut Page, shrunk: &Shrunk, size: &str, how_often: &str) {
-    let Shrunk { path, scenario, check, runs, elapsed, is_minimal, confirmation, .. } = shrunk;
-    page.item(0, (RED, "violation"), TEXT_AT, &check.to_string());
-    let check = shrunk.violated();
-
+/// Writes the failure's story. With `verbose`, the whole timeline follows.
+fn tell(page: &mut Page, shrunk: &Shrunk, verbose: bool) {
+    page.item(0, (RED, "violation"), TEXT_AT, &shrunk.check.to_string());
     page.gap();
-    if let Some(headline) = confirmation.violated.as_ref().and_then(report::meaning::headline) {
-        page.paragraph(0, headline);
+    shrunk.confirmation.story.iter().for_each(|it| violation::story(page, it));
+
+    if verbose {
+        for step in &shrunk.confirmation.steps {
+            match step.time_text() {
+                Some(time) => page.item(0, (DIM, &time), STEP_AT, &step.text),
+                None => page.hanging(2, 4, step.text.trim_start()),
+            }
+        }
         page.gap();
     }
-    for step in &confirmation.steps {
-        match step.time_text() {
-            Some(time) => page.item(0, (DIM, &time), STEP_AT, &step.text),
-            None => page.hanging(2, 4, step.text.trim_start()),
-        }
-    }
+}
 
-    page.gap();
+/// Writes the size and the next steps.
+fn describe(page: &mut Page, shrunk: &Shrunk, size: &str, how_often: &str) {
+    let Shrunk { path, scenario, runs, elapsed, is_minimal, confirmation, .. } = shrunk;
+    let check = shrunk.violated();
+
     let effort = format!("{} in {:.1} s", plural(*runs, "run"), elapsed.as_secs_f64());
     shrunk.needs().iter().for_each(|it| page.item(0, (BOLD, "needs"), TEXT_AT, it));
     page.item(0, (BOLD, "size"), TEXT_AT, &format!("{size}; it {how_often}"));

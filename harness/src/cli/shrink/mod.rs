@@ -76,6 +76,9 @@ pub struct Arguments {
     system: Option<String>,
     #[command(flatten)]
     overrides: OverrideFlags,
+    /// Also print the whole timeline of the smallest scenario.
+    #[arg(long)]
+    verbose: bool,
     /// Output format.
     #[arg(long, value_enum, default_value_t)]
     format: Format,
@@ -83,7 +86,9 @@ pub struct Arguments {
 
 /// Returns 0 if a failing scenario was written, and 3 if the failure was not reproduced.
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
-    shrink(arguments, |shrunk, met| conclude::conclude(shrunk, met, arguments.format))
+    shrink(arguments, |shrunk, met| {
+        conclude::conclude(shrunk, met, arguments.format, arguments.verbose)
+    })
 }
 
 /// Shrinks a run that another command has found, and returns the scenario and its path. It prints
@@ -107,13 +112,14 @@ pub fn found_run(
         mark: None,
         system: None,
         overrides: OverrideFlags::default(),
+        verbose: false,
         format,
     };
 
     let mut result = None;
     shrink(&arguments, |shrunk, met| {
         result = Some((shrunk.scenario.clone(), shrunk.path.clone()));
-        if format == Format::Text { conclude::conclude(shrunk, met, format) } else { 0 }
+        if format == Format::Text { conclude::conclude(shrunk, met, format, false) } else { 0 }
     })?;
     Ok(result)
 }

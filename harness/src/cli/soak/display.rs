@@ -8,7 +8,6 @@ use cluster::host::shell::quoted;
 use cluster::words::successes;
 use indicatif::{ProgressBar, ProgressDrawTarget};
 use results::Span;
-use search::issue::damage::without_proof;
 use search::run::symptom::DEBUG_ADVICE;
 use search::soak::plan::Plan;
 use search::soak::reports::acceptance::{Disuse, KnownSummary};
@@ -284,7 +283,7 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
     if let Some(versions) = versions(summary, group) {
         page.paragraph(TEXT_AT, &versions);
     }
-    page.paragraph(TEXT_AT, &without_proof(&first.reason));
+    page.paragraph(TEXT_AT, &first.wording.paragraph());
     group.remarks.iter().for_each(|it| page.item(0, (BOLD, "rejected"), TEXT_AT, it));
     group.splits.iter().for_each(|it| page.item(0, (BOLD, "split"), TEXT_AT, &other_needs(it)));
     group.follows.iter().for_each(|it| page.item(0, (BOLD, "follows"), TEXT_AT, &it.to_string()));

@@ -27,6 +27,8 @@ pub use uncaught::{Uncaught, UncaughtReader, is_disconnection};
 
 /// Lines that an excerpt keeps from the cause onwards, and from the end of the log.
 const CAUSE_LINES: usize = 10;
+/// The lines of a stack that a report quotes.
+const FRAME_LINES: usize = 8;
 const TAIL_LINES: usize = 20;
 /// Length limits for each line of an excerpt, and for the quoted cause.
 const LINE_CHARS_MAX: usize = 4_096;
@@ -130,6 +132,26 @@ pub fn cause(log: &[String]) -> Option<String> {
 pub fn report_start(log: &[String]) -> Option<&String> {
     let before = &log[..=locate_crash(log)?[0]];
     before.iter().find(|it| is_uncaught(it) || it.contains("BUG REPORT")).or(before.last())
+}
+
+/// The lines next to the cause of a crash, without that cause. Most runtimes print the innermost
+/// frame just after it, and Python just before.
+pub fn innermost_frames(log: &[String]) -> Vec<String> {
+    let located = locate(log);
+    let (Some(&first), Some(&last)) = (located.first(), located.last()) else { return Vec::new() };
+    // Our adapters print lines for the harness.
+    let is_said = |line: &str| {
+        !line.trim().is_empty()
+            && !["whitewater ", "whitewater_"].iter().any(|it| line.starts_with(it))
+    };
+    let said = |lines: &[String]| Vec::from_iter(lines.iter().filter(|it| is_said(it)).cloned());
+
+    let (mut before, mut after) = (said(&log[..first]), said(&log[last + 1..]));
+    after.truncate(FRAME_LINES);
+    match after.is_empty() {
+        true => before.split_off(before.len().saturating_sub(FRAME_LINES)),
+        false => after,
+    }
 }
 
 /// The lines of a log that are kept with a finding: the cause, its first frames, and the tail.

@@ -118,9 +118,12 @@ pub fn judge(
 
 /// Tells the user of a store that is not linearizable how to select this check alone.
 pub fn mention_eventual_reads(check: &mut Checked) {
-    let anomaly = check.findings().first().map(|it| it.signature.anomaly());
-    if check.name == "linearizable" && anomaly == Some("stale-read") {
-        check.reason += ". If the store allows stale reads, set `promises.reads = \"eventual\"`, \
-                         which checks only durability and convergence";
+    const ADVICE: &str = "If the store allows stale reads, set `promises.reads = \"eventual\"`, \
+                          which checks only durability and convergence";
+
+    let Some(first) = check.findings_mut().first_mut() else { return };
+    if first.check.name == "linearizable" && first.signature.anomaly() == "stale-read" {
+        first.check.reason += &format!(". {ADVICE}");
+        first.evidence.to_do = Some(format!("{ADVICE}."));
     }
 }

@@ -19,7 +19,9 @@ const CHARS_MAX: usize = 40;
 /// An anomaly's name in signatures, and its title in headlines.
 type Anomaly = (&'static str, &'static str);
 
-const STALE_READ: Anomaly = ("stale-read", "Stale read");
+pub const STALE_READ_NAME: &str = "stale-read";
+
+const STALE_READ: Anomaly = (STALE_READ_NAME, "Stale read");
 const LOST_WRITE: Anomaly = ("lost-write", "Lost write");
 const LOST_UPDATE: Anomaly = ("lost-update", "Lost update");
 const UNWRITTEN_VALUE: Anomaly = ("unwritten-value", "Read of an unwritten value");

@@ -24,6 +24,7 @@ use checker::history::{Event, History, Operation};
 use checker::model::{ModelKind, ModelSpec};
 use checker::value::Value;
 use checker::verdict::{Stats, Unknown, Verdict, Violation};
+use results::evidence::Wording;
 use results::history::HistorySource;
 use results::{Check, CheckVerdict, HarnessFailure};
 use serde_json::{Map, Value as Json};
@@ -33,7 +34,7 @@ use super::init::Init;
 use super::model::{Model, renamed};
 use super::tally::Tally;
 use crate::JudgeError;
-use crate::finding::{Checked, Findings};
+use crate::finding::{Checked, Finding, Findings};
 use crate::watch::Watch;
 use buffered::Rules;
 use dialect::Dialect;
@@ -158,7 +159,7 @@ impl Judged {
             None => findings::of_no_verdict(watch.ended(), "the history was read").into(),
         };
         if let Some(note) = &self.note {
-            first.reason += &format!("; {note}");
+            first.add_note(note);
         }
         match &self.verification {
             None => (vec![first], Vec::new()),
@@ -170,7 +171,13 @@ impl Judged {
     fn findings(&self, entries: &Entries) -> Findings {
         let finding = |violation: &Violation| {
             let (name, headline) = headline::of(violation, self.initial.as_ref(), self.clients);
-            findings::of_violation(violation, name, entries).with_headline(&headline)
+            let found = findings::of_violation(violation, name, entries);
+
+            // The proof is a chain of orderings. The headline of a stale read needs none.
+            let is_evident = name == headline::STALE_READ_NAME;
+            let detail = if is_evident { String::new() } else { found.check.reason.clone() };
+            let wording = Some(Wording { detail, ..Wording::new(&headline) });
+            Finding { wording, ..found.with_headline(&headline) }
         };
         Findings {
             all: self.violations().into_iter().map(finding).collect(),

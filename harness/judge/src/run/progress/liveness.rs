@@ -9,7 +9,7 @@ use cluster::manifest::LivenessFailure::{self, UnresponsiveNode};
 use cluster::manifest::{Manifest, Silence, UnfinishedStep, Unmet};
 use cluster::nemesis::schedule::heuristics::Heuristic;
 use protocol::NodeId;
-use results::evidence::Evidence;
+use results::evidence::{Evidence, Wording};
 use results::manifest::Recovery;
 use results::scenario::Mode;
 use results::{Check, CheckVerdict};
@@ -70,7 +70,7 @@ pub fn report(manifest: &Manifest, activity: &Activity, shortfall: &Shortfall) -
     let is_only_ready =
         manifest.internal.commands.is_some() && manifest.internal.service.served_again.is_empty();
     let what = if is_only_ready { "all nodes were ready" } else { "progress" };
-    let reason = format!("{what} {waited_s:.2} s after the last heal");
+    let reason = format!("{what} {waited_s:.2} s after the workload and any faults had ended");
     Report { symptoms, ..Check::new(LIVENESS, CheckVerdict::Valid, reason).into() }
 }
 
@@ -224,8 +224,25 @@ fn stuck(
         ..Evidence::default()
     };
 
+    let summary = match node {
+        Some(node) => format!("No recovery: {node} made {what}"),
+        None => format!("No recovery: the cluster made {what}"),
+    };
+    // If too few operations were served, that covers each type of them.
+    let is_covered = |it: &&Unmet| {
+        failures.contains(&LivenessFailure::NoProgress)
+            && matches!(
+                it.kind,
+                Some(LivenessFailure::UnansweredOperation | LivenessFailure::RefusedOperation)
+            )
+    };
+    let distinct = conditions.iter().filter(|it| !is_covered(it)).map(|it| it.sentence.as_str());
+    let detail = Vec::from_iter(distinct).join("; ") + &errors(activity);
+    let wording = Some(Wording { detail, ..Wording::new(summary) });
+
     let scope = node.cloned().map_or(Scope::Cluster, Scope::Node);
     let found = Finding::of_anomaly(LIVENESS, reason, evidence).with_details(json!(recovery));
+    let found = Finding { wording, ..found };
     let healed_at = manifest.times.healed_at.unwrap_or(0);
     Symptom {
         period: healed_at..=healed_at.saturating_add(recovery.waited_ns),

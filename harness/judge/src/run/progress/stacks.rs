@@ -53,7 +53,7 @@ pub(super) fn refine(manifest: &Manifest, crashes: &Crashes<'_>, symptoms: &mut 
         if let Some(silence) = silence {
             found.evidence.onset_ns = Some(silence.noticed_ns);
             if !found.check.reason.contains(&silence.to_string()) {
-                found.check.reason += &format!("; {silence}");
+                found.add_note(&silence.to_string());
             }
         }
         // `debug` stops on the first node, at the onset.
@@ -217,7 +217,7 @@ fn add_stacks<'a>(found: &mut Finding, stacks: &[&'a Stack]) -> Option<&'a Stack
     found.evidence.events = shown.map(|stack| describe(stack, usize::MAX)).collect();
     let others = stacks[1..].iter().filter(|it| it.node == first.node && it.holder.is_some());
     for stack in [&first].into_iter().chain(others.take(STACKS_SHOWN)) {
-        found.check.reason += &format!("; {}", describe(stack, 1));
+        found.add_note(&describe(stack, 1));
     }
     (first.obstacle != Obstacle::Send).then_some(first)
 }

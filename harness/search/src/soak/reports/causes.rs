@@ -16,7 +16,6 @@ use judge::triage::recurrence::Recurrence;
 use judge::triage::statistics::Rate;
 use serde::Serialize;
 
-use crate::issue::damage;
 use crate::soak::store::log::Record;
 use crate::soak::tally::groups::{Group, GroupKey};
 use crate::soak::tally::{Rates, Tally};
@@ -100,7 +99,7 @@ pub fn all(
         let precedent = comparison.precedent(signature, key.is_known);
         CauseSummary {
             signature: signature.clone(),
-            damage: truncate(&damage::headline(signature.check(), &first.reason), DAMAGE_CHARS),
+            damage: truncate(first.wording.summary.trim_end_matches('.'), DAMAGE_CHARS),
             count: group.failures.range(..Record::FIRST_RETRY).count() as u64,
             rates: tally.rates(group),
             recent: recent(precedent),

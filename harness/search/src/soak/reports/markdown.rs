@@ -21,7 +21,6 @@ use super::repeat;
 use super::summary::{GroupSummary, PatternSummary, State, Summary};
 use super::table::{self, of_builds, percent};
 use crate::change::base::UNCOMPARED;
-use crate::issue::damage::without_proof;
 use crate::soak::plan::NOT_COMPARED;
 use crate::soak::schedule::features::Kind;
 use crate::soak::store::log::{FaultTally, ShrinkResult};
@@ -551,7 +550,7 @@ fn suggested_entries(summary: &Summary, groups: &[&GroupSummary]) -> String {
 
 fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     let first = &group.first;
-    let reason = without_proof(&first.reason);
+    let reason = first.wording.paragraph();
     let mut out = format!("{}\n\n- {}\n", escaped(&reason), escaped(&frequency(group)));
     if let Some(needs) = group.shrunk.as_ref().and_then(|it| it.needs.as_ref()) {
         let _ = writeln!(out, "- faults that remain after shrinking: {}", escaped(needs));
@@ -688,7 +687,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     if group.patterns.len() > 1 {
         out += "\n| what happened | runs like it | seed |\n|---|---|---|\n";
         for PatternSummary { count, first, .. } in group.patterns.iter().take(PATTERNS_MAX) {
-            let reason = escaped(&truncate(&without_proof(&first.reason), REASON_CHARS));
+            let reason = escaped(&truncate(&first.wording.paragraph(), REASON_CHARS));
             let _ = writeln!(out, "| {reason} | {count} | {} |", first.seed_text);
         }
         if group.patterns.len() > PATTERNS_MAX {

@@ -193,6 +193,8 @@ pub struct Example {
     pub seed: u64,
     pub cell: String,
     pub reason: String,
+    #[serde(skip)]
+    pub wording: results::evidence::Wording,
     /// If it is an experiment, the seed and the scenario are those of the run that it repeats.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub experiment: Option<Experiment>,
@@ -586,6 +588,7 @@ impl Names<'_> {
             seed: first.seed,
             cell: self.name(first.cell),
             reason: first.reason.clone(),
+            wording: first.wording.clone(),
             experiment: first.experiment.clone(),
             scenario: first.scenario(),
             seed_text: first.seed_text(),

@@ -12,6 +12,8 @@ use judge::triage::reruns::Occurrence;
 
 use super::texts::Texts;
 use crate::guide::Origin;
+use results::evidence::Wording;
+
 use crate::soak::store::log::{Experiment, Record, ShrinkResult};
 
 /// The lowest-numbered run of a set.
@@ -23,6 +25,7 @@ pub struct FirstRun {
     pub origin: Option<Origin>,
     pub experiment: Option<Experiment>,
     pub reason: String,
+    pub wording: Wording,
     pub kept: Option<std::path::PathBuf>,
 }
 
@@ -49,13 +52,17 @@ impl FirstRun {
     }
 
     pub(crate) fn of(record: &Record) -> FirstRun {
+        let reason = record.shown_reason();
+        let cause = record.causes.iter().find(|it| it.shown_reason() == reason);
+        let wording = cause.and_then(|it| it.wording.clone());
         FirstRun {
             run: record.run,
             cell: record.cell,
             seed: record.seed,
             origin: record.origin.clone(),
             experiment: record.experiment.clone(),
-            reason: record.shown_reason().clone(),
+            reason: reason.clone(),
+            wording: wording.unwrap_or_else(|| Wording::new(reason)),
             kept: record.kept.clone(),
         }
     }
