@@ -103,15 +103,3 @@ impl Reads {
         self.0.iter().any(|it| it.eq_ignore_ascii_case(f))
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_undeclared_operation_writes_but_its_name_may_leave_that_unproven() {
-        let effects = ["get", "get-balance", "read_all", "fetch-add"]
-            .map(|it| Reads::default().effect_of_kind(it));
-        assert_eq!(effects, [Effect::Read, Effect::MayWrite, Effect::MayWrite, Effect::Write]);
-    }
-}

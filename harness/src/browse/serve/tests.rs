@@ -120,7 +120,7 @@ fn four_runs() -> Served {
     let records = [
         with(100, &[], record(0, Overall::Valid, &[])),
         with(2, &["process-kill"], undecided("too slow", record(1, Overall::Unknown, &[]))),
-        with(30, &["kill-one"], undecided("A stale READ", failed(2, &signatures))),
+        with(30, &["kill-one"], undecided("of another check", failed(2, &signatures))),
         with(u64::MAX, &["kill-all", "pause"], record(3, Overall::Valid, &[])),
     ];
     served.soak("night", &cells, records);
@@ -151,7 +151,9 @@ async fn every_search_finds_its_runs() {
         ("seed=x", ""),
         ("from=2026-12-03T10:00", "32"),
         ("to=2026-12-03T10:00", "210"),
-        ("text=stale+read", "2"),
+        ("finding=stale-read", "2"),
+        ("text=WHY+linearizable", "2"),
+        ("text=another+check", ""),
         ("text=NIGHT%231", "1"),
         ("text=%27+OR+1+--%25?", ""),
         ("verdict=valid&system=raft&text=", "3"),
