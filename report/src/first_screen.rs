@@ -18,6 +18,9 @@ impl Page<'_> {
         let verdict = self.verdict;
         html! {
             header {
+                @if let Some(name) = self.run.and_then(|(_, it)| it.system_name.as_ref()) {
+                    p .hint { "System: " (Shown(name)) }
+                }
                 p .verdict.(verdict.verdict.as_str()) { (verdict.verdict.as_str()) }
                 @for (at, told) in self.told.iter().enumerate() {
                     article .finding id=(told.anchor) data-finding=(told.anchor) hidden[at > 0] {

@@ -362,9 +362,7 @@ impl Page<'_> {
         let stat = |name: &str| self.verdict.stats.get(name).filter(|value| !value.is_null());
         if let Some((run, manifest)) = self.run {
             let scenario = &manifest.scenario;
-            let name = manifest.system_name.as_ref().filter(|it| !scenario.system.starts_with(*it));
-            let system = name.map(|it| format!("{it} ({})", scenario.system));
-            facts.push(("system", system.unwrap_or_else(|| scenario.system.clone())));
+            facts.push(("system", scenario.system.clone()));
             facts.push(("mode", scenario.mode.to_string()));
             facts.push(("workload", scenario.workload.clone()));
             facts.push(("nodes", manifest.members().len().to_string()));

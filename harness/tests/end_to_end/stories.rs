@@ -113,7 +113,7 @@ fn a_valid_run_says_what_it_left_out() {
     let screen = scene.whitewater(&format!("{run} --out out")).expect(VALID).words();
     let page = std::fs::read_to_string(scene.path("out/latest/report.html")).unwrap();
 
-    assert!(page.contains("<dt>mode</dt><dd>lockstep</dd>"));
+    assert!(page.contains("<header><p class=\"hint\">System: "));
     for text in [&screen, page.split_once("</header>").unwrap().0] {
         assert!(text.contains("--mode lockstep"), "{text}");
         assert!(text.contains("never happened: kill, damage, partition,"), "{text}");
