@@ -1,6 +1,6 @@
 //! The faults in a story.
 //!
-//! A run has dozens of faults, and its failure needs one or two. A fault is told if it replaced a
+//! A run has dozens of faults, and its failure needs one or two. The story includes a fault if it replaced a
 //! leader, or hit one of the finding's nodes while the evidence arose.
 
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ use super::{CLOSE_NS, Records, Scope, Step, seconds};
 use crate::activity::Fault;
 
 const FAULTS_MAX: usize = 3;
-/// A script of at most this many faults is told whole.
+/// The story includes every fault of a script that has at most this many.
 const SCRIPTED_MAX: usize = 5;
 /// A stall makes a race only with what happens during it, or at once after it.
 const AFTER_STALL_NS: u64 = 50_000_000;
@@ -31,7 +31,7 @@ enum Reason {
     Election,
     /// It affected a node of the finding while the evidence arose.
     Concurrent,
-    /// Only its time does. Such a fault is told only for lack of a better one.
+    /// Only its time does. Such a fault is included only if no other is.
     Time,
 }
 

@@ -36,7 +36,7 @@ pub(super) fn elections<'a>(records: &Records<'a>) -> Vec<Election<'a>> {
     elections.collect()
 }
 
-/// The last elections of an interval. The winner of the last cited term is told even if it comes later,
+/// The last elections of an interval. That of the last cited term is included even if it comes later,
 /// because a wrong vote is evidence before it has elected anyone.
 pub(super) fn steps(all: &[Election<'_>], times: RangeInclusive<u64>, cited: &Cited) -> Vec<Step> {
     let last_term = cited.last_term().map(|it| format!("term {it}"));

@@ -12,7 +12,7 @@ use crate::shown::truncate;
 /// source of its value.
 const CITED_MAX: usize = 6;
 const STALE_READ_MAX: usize = 2;
-/// A script of at most this many operations is told whole.
+/// The story includes every operation of a script that has at most this many.
 const SCRIPTED_MAX: usize = 6;
 /// The earlier writes, and the calls of the operator, that are told.
 const WRITES_MAX: usize = 3;

@@ -9,7 +9,7 @@ use super::{CLOSE_NS, Records, Scope, Step};
 
 /// The first cited event is always told, because it is what the later ones contradict.
 const LATER_EVENTS_MAX: usize = 3;
-/// The different entries at one index whose origin is told.
+/// The most appends of different entries at one index that a story includes.
 const ORIGINS_MAX: usize = 2;
 /// Only this much of the traces before a finding is read, so that a long run costs no more.
 const LOOK_BACK_NS: u64 = 10_000_000_000;
