@@ -475,7 +475,7 @@ impl Page<'_> {
                             tr {
                                 td {
                                     @for (at, check) in alike.iter().enumerate() {
-                                        @if at > 0 { ", " } code { (Shown(&check.name)) }
+                                        @if at > 0 { ", " } code { (Shown(check.label())) }
                                     }
                                 }
                                 td { span .verdict.(check.verdict.as_str()) { (check.verdict.as_str()) } }

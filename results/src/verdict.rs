@@ -170,6 +170,22 @@ impl Check {
         (!limits.is_empty()).then(skipped)
     }
 
+    /// How text calls the check with this name. Stored data and users' files keep the name.
+    pub fn label_of(name: &str) -> &str {
+        if name == "vacuity" { "enough-activity" } else { name }
+    }
+
+    /// The [labels](Check::label_of) of these names, separated by commas.
+    pub fn labels_of(names: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+        let labels = names.into_iter().map(|name| Check::label_of(name.as_ref()).to_owned());
+        Vec::from_iter(labels).join(", ")
+    }
+
+    /// How text calls this check.
+    pub fn label(&self) -> &str {
+        Check::label_of(&self.name)
+    }
+
     /// A check without evidence.
     pub fn new(name: &str, verdict: CheckVerdict, reason: impl Into<String>) -> Check {
         Check {

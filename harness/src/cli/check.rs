@@ -26,7 +26,7 @@ const STACK_BYTES: usize = 8 << 20;
 #[derive(Args)]
 #[command(after_long_help = help::check())]
 pub struct Arguments {
-    /// Run directories, packs, histories, logs, or directories and archives of them; -
+    /// Run directories, .pack files, histories, logs, or directories and archives of them; -
     /// reads standard input.
     #[arg(required = true)]
     paths: Vec<PathBuf>,

@@ -5,36 +5,28 @@ use clap::builder::styling::Styles;
 
 use super::text::Page;
 
-/// A heading, and a predicate for the names of the commands below it.
-pub type Group = (&'static str, fn(&str) -> bool);
+/// A heading, and the names of the commands below it.
+pub type Group = (&'static str, &'static [&'static str]);
 
-/// The commands that `-h` describes.
-const MAIN_PATH: [&str; 7] = ["init", "run", "soak", "check", "replay", "shrink", "doctor"];
-
-/// Lists the main commands in `-h`, and all of them by group in `--help`.
+/// Describes the commands of the groups, and names the others.
 pub fn with_commands(program: Command, groups: &[Group], columns: usize) -> Command {
-    let names = Vec::from_iter(program.get_subcommands().map(Command::get_name));
-    let among =
-        |keep: fn(&str) -> bool| Vec::from_iter(names.iter().copied().filter(|it| keep(it)));
-
-    let mut short = Page::new(columns);
-    add_commands(&mut short, &program, "Commands", &MAIN_PATH);
-    short.hanging(0, 2, &format!("Also: {}", among(|it| !MAIN_PATH.contains(&it)).join(", ")));
-
-    let mut long = Page::new(columns);
-    for (heading, contains) in groups {
-        add_commands(&mut long, &program, heading, &among(*contains));
+    let header = *Styles::styled().get_header();
+    let mut page = Page::new(columns);
+    for (heading, names) in groups {
+        add_commands(&mut page, &program, heading, names);
     }
 
-    // Both kinds of help share the template, but each has its own `before-help`.
-    let header = *Styles::styled().get_header();
+    let is_grouped = |name: &&str| groups.iter().any(|(_, names)| names.contains(name));
+    let others = program.get_subcommands().map(Command::get_name).filter(|it| !is_grouped(it));
+    page.line(format!("{header}More:{header:#}"));
+    page.paragraph(2, &Vec::from_iter(others).join(", "));
+
     let template = format!(
         "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{{before-help}}\
          See `whitewater COMMAND -h` for its common flags, and `--help` for everything.\n\n\
          {header}Options:{header:#}\n{{options}}{{after-help}}"
     );
-    let [short, long] = [short, long].map(|page| page.into_text().trim_end().to_owned());
-    program.help_template(template).before_help(short).before_long_help(long)
+    program.help_template(template).before_help(page.into_text().trim_end().to_owned())
 }
 
 fn add_commands(page: &mut Page, program: &Command, heading: &str, names: &[&str]) {
@@ -103,13 +95,16 @@ pub fn program() -> String {
     help(
         &[
             ("whitewater run", "a minute of faults on the built-in Raft, then the verdict"),
-            ("whitewater run --mode lockstep --seed 1..101", "100 short deterministic runs"),
+            ("whitewater init --lang go my-raft", "a starter kit for your own Raft"),
             ("whitewater init --product my-db", "a starter kit for an unmodified server"),
             (
-                "whitewater run --system ./my.toml",
-                "your own system (docs/reference/system-files.md)",
+                "whitewater soak --system ./system.toml --mode lockstep --for 4h",
+                "a night of deterministic runs",
             ),
-            ("whitewater check history.edn", "check a history recorded by another tool"),
+            (
+                "whitewater reproduce history.edn --system ./system.toml",
+                "search for the anomaly of a history that Jepsen saved",
+            ),
         ],
         VERDICT_CODES,
     )
@@ -141,22 +136,29 @@ pub fn run() -> String {
         )
 }
 
+/// The command of the nightly job that `init` writes.
+const NIGHT: (&str, &str) = (
+    "whitewater soak --for 4h --min-runs 100 --system ./system.toml \\\n    \
+     --mode lockstep --out soaks --earlier earlier/soaks --known known.toml",
+    "a nightly CI job; earlier/soaks has the results of past nights",
+);
+
+pub fn soak_short() -> String {
+    examples(&[NIGHT])
+}
+
 pub fn soak() -> String {
     defaults()
         + &help(
             &[
-                ("whitewater soak --for 8h --system ./my.toml", "a nightly soak with fresh seeds"),
+                NIGHT,
                 (
-                    "whitewater soak --for 1h --mode lockstep --vary nodes=3,5 --vary faults=kill,all",
+                    "whitewater soak --for 1h --vary nodes=3,5 --vary faults=kill,all",
                     "each combination in turn",
                 ),
                 (
                     "whitewater soak --for 10m --system etcd --binary ./new --base ./old",
                     "fail only for what a change introduced",
-                ),
-                (
-                    "whitewater soak --runs 1000 --known known-failures.toml",
-                    "accept known failures",
                 ),
                 (
                     "whitewater soak --runs 9000 --seed 1 --shard 2/3",
@@ -347,7 +349,7 @@ pub fn conform() -> String {
         &[
             (
                 "whitewater conform ./my.toml",
-                "the node contract, rule by rule (docs/start/your-raft.md#conformance)",
+                "can whitewater test it? (docs/start/your-raft.md#conformance)",
             ),
             ("whitewater conform ./my.toml --junit conform.xml", "in continuous integration"),
             (
@@ -442,19 +444,35 @@ pub fn man() -> String {
     )
 }
 
-fn help(examples: &[(&str, &str)], codes: &[(&str, &str)]) -> String {
-    let styles = Styles::styled();
-    let style = styles.get_header();
+fn examples(commands: &[(&str, &str)]) -> String {
+    let style = *Styles::styled().get_header();
     let mut text = format!("{style}Examples:{style:#}\n");
-    for (command, about) in examples {
+    for (command, about) in commands {
         text += &format!("  {command}\n");
         if !about.is_empty() {
             text += &format!("      {about}\n");
         }
     }
-    text += &format!("\n{style}Exit codes:{style:#}\n");
+    text
+}
+
+fn help(commands: &[(&str, &str)], codes: &[(&str, &str)]) -> String {
+    let style = *Styles::styled().get_header();
+    let mut text = examples(commands) + &format!("\n{style}Exit codes:{style:#}\n");
     for (code, meaning) in codes {
         text += &format!("  {code}  {meaning}\n");
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_example_of_a_night_is_the_command_of_the_nightly_job() {
+        let words = Vec::from_iter(NIGHT.0.split_whitespace().filter(|word| *word != "\\"));
+        let job = include_str!("../../../docs/examples/github.yml");
+        assert!(job.contains(&format!("exec {}\n", words.join(" "))), "{words:?}");
+    }
 }

@@ -48,7 +48,7 @@ enum What {
     Systems,
     /// Client workloads.
     Workloads,
-    /// Faults, with their groups and the backends that support them.
+    /// Faults, with their groups and requirements.
     Faults,
     /// Named event triggers for faults.
     Moments,
@@ -62,7 +62,7 @@ enum What {
     Bugs,
     /// Node options of a system.
     Options,
-    /// Points in a system's binary for stalls and triggers.
+    /// Functions and lines of a system's binary, for stalls and triggers.
     Sites,
 }
 
@@ -78,19 +78,7 @@ pub fn main(arguments: &Arguments) -> u8 {
     let rows = match arguments.what {
         What::Systems => systems(),
         What::Workloads => CATALOGUE.iter().map(workload).chain([api_workload()]).collect(),
-        What::Faults => nemesis::all()
-            .iter()
-            .map(|fault| {
-                json!({
-                    "name": fault.name,
-                    "group": fault.group_name(),
-                    "backends": fault.backends(),
-                    "needs": fault.needs.map(nemesis::Need::name),
-                    "breaks": fault.assumes.map(nemesis::Assumption::name),
-                    "summary": fault.summary,
-                })
-            })
-            .collect(),
+        What::Faults => nemesis::all().iter().map(|it| fault(it, arguments.format)).collect(),
         What::Moments => nemesis::schedule::moments::all()
             .map(|moment| {
                 let trigger = nemesis::schedule::moments::trigger_of(moment);
@@ -160,6 +148,26 @@ fn invariants(family: &Family) -> impl Iterator<Item = (&'static str, &'static s
     let of_raft = Invariant::ALL.into_iter().filter(move |_| *family == raft::FAMILY);
     let of_raft = of_raft.map(|invariant| (invariant.name(), invariant.statement()));
     of_raft.chain(family.properties().map(|property| (property.name, property.statement)))
+}
+
+fn fault(kind: &nemesis::FaultKind, format: Format) -> Json {
+    let mut row = json!({
+        "name": kind.name,
+        "group": kind.group_name(),
+        "needs": kind.needs.map(nemesis::Need::name),
+        "breaks": kind.assumes.map(nemesis::Assumption::name),
+        "summary": kind.summary,
+    });
+
+    // Most faults work everywhere, so the text names the exceptions.
+    let lacking = system::Backend::ALL.into_iter().filter(|it| !kind.is_supported_by(*it));
+    let lacking = Vec::from_iter(lacking.map(system::Backend::label));
+    match format {
+        Format::Json => row["backends"] = kind.backends().map(system::Backend::name).collect(),
+        Format::Text if lacking.is_empty() => {}
+        Format::Text => row["not in"] = lacking.into(),
+    }
+    row
 }
 
 fn family(family: &Family) -> Json {

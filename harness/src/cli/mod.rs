@@ -64,60 +64,32 @@ struct Arguments {
     command: Command,
 }
 
-/// The commands, by their groups in `--help`.
-#[derive(Subcommand)]
-enum Command {
-    #[command(flatten)]
-    Test(Test),
-    #[command(flatten)]
-    Investigate(Investigate),
-    #[command(flatten)]
-    Browse(Browse),
-    #[command(flatten)]
-    Research(Research),
-    #[command(flatten)]
-    Shell(Shell),
-}
-
-const GROUPS: [help::Group; 5] = [
-    ("Start and test", Test::has_subcommand),
-    ("Investigate a failure", Investigate::has_subcommand),
-    ("Browse results", Browse::has_subcommand),
-    ("Research", Research::has_subcommand),
-    ("Shell integration", Shell::has_subcommand),
+/// The main commands by use, as `--help` shows them. It only names the others.
+const GROUPS: [help::Group; 4] = [
+    ("Test your Raft or server", &["init", "run", "conform"]),
+    ("Test every night", &["soak"]),
+    ("Start from a history", &["check", "reproduce"]),
+    ("Investigate a failure", &["replay", "shrink", "logs", "debug"]),
 ];
 
 #[derive(Subcommand)]
-enum Test {
+enum Command {
     /// Write a starter kit for your own Raft node or server.
     Init(init::Arguments),
     /// Run a cluster under fault injection and check the result.
     Run(Box<run::Arguments>),
+    /// Check that a system is testable, or run Raft's hard cases on it.
+    Conform(Box<conform::Arguments>),
     /// Test for hours, resumably, and group the failures in a summary.
     Soak(Box<soak::Arguments>),
-    /// Check recorded runs and history files (JSON Lines or EDN).
+    /// Check a history (Jepsen's EDN or JSON Lines), logs or a run.
     Check(check::Arguments),
-    /// Run any command deterministically, such as a flaky test.
-    Exec(Box<exec::Arguments>),
-    /// Check a system against the node contract or the Raft test suite.
-    Conform(Box<conform::Arguments>),
-    /// Test a Maelstrom node, with Maelstrom's own command line.
-    #[command(subcommand)]
-    Maelstrom(maelstrom::Command),
-    /// List systems, workloads, faults, invariants, models or bugs.
-    List(list::Arguments),
-    /// Check the kernel features and privileges of this machine.
-    Doctor(doctor::Arguments),
-}
-
-#[derive(Subcommand)]
-enum Investigate {
-    /// Minimise a failing run or scenario and tell what went wrong.
-    Shrink(shrink::Arguments),
-    /// Repeat a recorded run, or test it with new seeds.
-    Replay(Box<replay::Arguments>),
     /// Search for a run with the same anomaly as a history file.
     Reproduce(Box<reproduce::Arguments>),
+    /// Repeat a recorded run, or test it with new seeds.
+    Replay(Box<replay::Arguments>),
+    /// Minimise a failing run or scenario and tell what went wrong.
+    Shrink(shrink::Arguments),
     /// Print a run's node logs, faults and operations in time order.
     Logs(logs::Arguments),
     /// Freeze a lockstep run at any time and inspect a node.
@@ -126,32 +98,29 @@ enum Investigate {
     Explain(explain::Arguments),
     /// Compare two runs and show where they diverge.
     Diff(diff::Arguments),
-}
-
-#[derive(Subcommand)]
-enum Browse {
     /// Write the HTML report of a run, or the code coverage page of a soak.
     ///
     /// For a bug report with a shell script, use `shrink`, or `export --format issue`.
     Report(report::Arguments),
-    /// Serve a web interface for a directory of runs.
-    Serve(serve::Arguments),
+    /// Export a run as a replayable archive, a bug report, a Perfetto trace, a Jepsen history, an lcov tracefile or a copy without secrets.
+    Export(export::Arguments),
     /// List runs and their verdicts, or query them in SQL.
     Runs(runs::Arguments),
-    /// Export a run as a pack, a bug report, a Perfetto trace, a Jepsen history, an lcov tracefile or a masked copy.
-    Export(export::Arguments),
-}
-
-#[derive(Subcommand)]
-enum Research {
-    /// Measure how fast searches find known bugs.
-    Score(Box<score::Arguments>),
+    /// Serve a web interface for a directory of runs.
+    Serve(serve::Arguments),
+    /// Run any command deterministically, such as a flaky test.
+    Exec(Box<exec::Arguments>),
+    /// Test a Maelstrom node, with Maelstrom's own command line.
+    #[command(subcommand)]
+    Maelstrom(maelstrom::Command),
+    /// List systems, workloads, faults, invariants, models or bugs.
+    List(list::Arguments),
+    /// Check the kernel features and privileges of this machine.
+    Doctor(doctor::Arguments),
     /// Compare the availability and safety of protocols in a partition.
     Tradeoff(tradeoff::Arguments),
-}
-
-#[derive(Subcommand)]
-enum Shell {
+    /// Measure how fast searches find known bugs.
+    Score(Box<score::Arguments>),
     /// Print a shell completion script.
     Completions(manual::CompletionArguments),
     /// Print the manual page.
@@ -162,30 +131,30 @@ impl Command {
     /// Executes the command and returns its exit code.
     fn execute(self) -> anyhow::Result<u8> {
         match self {
-            Self::Test(Test::Init(it)) => Ok(init::main(&it)),
-            Self::Test(Test::Run(it)) => run::main(&it),
-            Self::Test(Test::Soak(it)) => soak::main(&it),
-            Self::Test(Test::Exec(it)) => exec::main(&it),
-            Self::Test(Test::Maelstrom(it)) => maelstrom::main(&it),
-            Self::Test(Test::Check(it)) => Ok(check::main(&it)),
-            Self::Test(Test::Conform(it)) => conform::main(&it),
-            Self::Test(Test::List(it)) => Ok(list::main(&it)),
-            Self::Test(Test::Doctor(it)) => Ok(doctor::main(&it)),
-            Self::Investigate(Investigate::Shrink(it)) => shrink::main(&it),
-            Self::Investigate(Investigate::Replay(it)) => replay::main(&it),
-            Self::Investigate(Investigate::Reproduce(it)) => reproduce::main(&it),
-            Self::Investigate(Investigate::Logs(it)) => logs::main(&it),
-            Self::Investigate(Investigate::Debug(it)) => debug::main(&it),
-            Self::Investigate(Investigate::Explain(it)) => explain::main(&it),
-            Self::Investigate(Investigate::Diff(it)) => Ok(diff::main(&it)),
-            Self::Browse(Browse::Report(it)) => Ok(report::main(&it)),
-            Self::Browse(Browse::Serve(it)) => Ok(serve::main(&it)),
-            Self::Browse(Browse::Runs(it)) => Ok(runs::main(&it)),
-            Self::Browse(Browse::Export(it)) => Ok(export::main(&it)),
-            Self::Research(Research::Score(it)) => score::main(&it),
-            Self::Research(Research::Tradeoff(it)) => tradeoff::main(&it),
-            Self::Shell(Shell::Completions(it)) => Ok(manual::completions(&it)),
-            Self::Shell(Shell::Man(it)) => Ok(manual::man(&it)),
+            Self::Init(it) => Ok(init::main(&it)),
+            Self::Run(it) => run::main(&it),
+            Self::Conform(it) => conform::main(&it),
+            Self::Soak(it) => soak::main(&it),
+            Self::Check(it) => Ok(check::main(&it)),
+            Self::Reproduce(it) => reproduce::main(&it),
+            Self::Replay(it) => replay::main(&it),
+            Self::Shrink(it) => shrink::main(&it),
+            Self::Logs(it) => logs::main(&it),
+            Self::Debug(it) => debug::main(&it),
+            Self::Explain(it) => explain::main(&it),
+            Self::Diff(it) => Ok(diff::main(&it)),
+            Self::Report(it) => Ok(report::main(&it)),
+            Self::Export(it) => Ok(export::main(&it)),
+            Self::Runs(it) => Ok(runs::main(&it)),
+            Self::Serve(it) => Ok(serve::main(&it)),
+            Self::Exec(it) => exec::main(&it),
+            Self::Maelstrom(it) => maelstrom::main(&it),
+            Self::List(it) => Ok(list::main(&it)),
+            Self::Doctor(it) => Ok(doctor::main(&it)),
+            Self::Tradeoff(it) => tradeoff::main(&it),
+            Self::Score(it) => score::main(&it),
+            Self::Completions(it) => Ok(manual::completions(&it)),
+            Self::Man(it) => Ok(manual::man(&it)),
         }
     }
 }

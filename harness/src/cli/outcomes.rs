@@ -336,7 +336,7 @@ fn what_failed(verdict: &RunVerdict) -> String {
         Overall::Unknown | Overall::Valid => CheckVerdict::Unknown,
     };
     let names = verdict.checks.iter().filter(|check| check.verdict == wanted);
-    names.map(|check| check.name.as_str()).collect::<Vec<_>>().join(", ")
+    results::Check::labels_of(names.map(|check| &check.name))
 }
 
 fn style_of(verdict: Overall) -> clap::builder::styling::Style {

@@ -35,7 +35,7 @@ const TIMES_DEFAULT: u32 = 10;
 #[command(mut_arg("system", |arg| arg.help("Override the recorded system, for example if its file has moved")))]
 #[command(mut_args(HistoryFlags::hider()))]
 pub struct Arguments {
-    /// A run directory, such as `results/runs/latest`, or a pack. For a history file, use `reproduce`.
+    /// A run directory, such as `results/runs/latest`, or a file from `export --format pack`. For a history file, use `reproduce`.
     run: PathBuf,
     /// Number of replays [default: 10 in real time, 1 in lockstep].
     #[arg(long = "repeat", value_parser = clap::value_parser!(u32).range(1..))]

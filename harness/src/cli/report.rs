@@ -25,7 +25,7 @@ const PAGE_TIME_MIN: Duration = Duration::from_secs(1);
 /// Flags of `report`.
 #[derive(Args)]
 pub struct Arguments {
-    /// The directory of a run or a soak, or a pack. For a history file, use `check FILE --report PAGE`.
+    /// The directory of a run or a soak, or a file from `export --format pack`. For a history file, use `check FILE --report PAGE`.
     #[arg(default_value = "results/runs/latest")]
     run: PathBuf,
     /// Output file [default: report.html in a run directory, coverage.html in a soak's, PACK.html].

@@ -299,7 +299,7 @@ fn print_translation(reproduction: &Reproduction, budget: Duration) {
         candidates.base.system,
         count(candidates.nodes.len(), "node"),
         candidates.base.workload,
-        prepared.backend().name(),
+        prepared.backend().label(),
         Span(budget)
     );
     page.item(0, (BOLD, "search"), TEXT_AT, &search);

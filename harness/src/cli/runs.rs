@@ -106,7 +106,7 @@ fn list(folder: &Path, table: &Table, all: u64) {
             false if path.is_empty() => results::shown(folder),
             false => results::shown(&folder.join(path)),
         };
-        let why = [checks.replace(',', ", "), reason];
+        let why = [results::Check::labels_of(checks.split(',')), reason];
         let why: Vec<String> = why.into_iter().filter(|part| !part.is_empty()).collect();
         *about = if why.is_empty() { place } else { format!("{}; {place}", why.join(": ")) };
     }

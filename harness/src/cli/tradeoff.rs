@@ -156,7 +156,7 @@ fn details(page: &mut Page, row: &Row, column: usize) {
     let Some(verdict) = &row.verdict else { return };
     for check in &verdict.checks {
         if matches!(check.verdict, CheckVerdict::Violation | CheckVerdict::Unknown) {
-            page.paragraph(column, &format!("{}: {}", check.name, check.reason));
+            page.paragraph(column, &format!("{}: {}", check.label(), check.reason));
         }
     }
     for failure in &verdict.harness_failures {

@@ -98,7 +98,7 @@ fn reason(row: &Row<'_>) -> String {
         }
     };
     let check = verdict.checks.iter().find(|check| check.verdict == wanted);
-    check.map_or(String::new(), |check| format!("{}: {}", check.name, check.reason))
+    check.map_or(String::new(), |check| format!("{}: {}", check.label(), check.reason))
 }
 
 fn style_of(verdict: Overall) -> Style {

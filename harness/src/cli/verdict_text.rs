@@ -342,7 +342,7 @@ fn unknown(page: &mut Page, verdict: &RunVerdict, run: Option<&str>) {
     let mut remedies: Vec<(Option<Remedy>, String)> = Vec::new();
     for (reason, checks) in groups {
         let meaning = meaning::meaning(&checks[0].name);
-        let names: Vec<&str> = checks.iter().map(|check| check.name.as_str()).collect();
+        let names: Vec<&str> = checks.iter().map(|check| check.label()).collect();
         let what = match (checks.as_slice(), meaning) {
             ([check], Some(meaning)) if check.name == "completed" => {
                 format!("The run is incomplete, so it is not known {}", meaning.question)
@@ -392,10 +392,10 @@ fn has_evidence(remedy: Remedy, verdict: &RunVerdict) -> bool {
 
 /// Writes a table of all checks, the fault counts, and the run's timing.
 fn checks(page: &mut Page, verdict: &RunVerdict) {
-    let column = verdict.checks.iter().map(|check| check.name.len()).max().unwrap_or(0) + 2;
+    let column = verdict.checks.iter().map(|check| check.label().len()).max().unwrap_or(0) + 2;
     for check in &verdict.checks {
         let (style, word) = (style_of(check.verdict), check.verdict.as_str());
-        let name = format!("{:column$}{word}", check.name);
+        let name = format!("{:column$}{word}", check.label());
         // A violation's reason is printed later, with its evidence.
         let reason = match check.verdict {
             CheckVerdict::Violation => "",

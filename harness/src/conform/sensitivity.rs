@@ -212,7 +212,7 @@ fn findings(verdict: &RunVerdict) -> String {
     let checks = with(CheckVerdict::Violation).chain(with(CheckVerdict::Unknown));
     let failures = verdict.harness_failures.iter().map(|it| it.reason.clone());
     failures
-        .chain(checks.map(|it| format!("{}: {}", it.name, it.reason)))
+        .chain(checks.map(|it| format!("{}: {}", it.label(), it.reason)))
         .next()
         .unwrap_or_default()
 }

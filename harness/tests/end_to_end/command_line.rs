@@ -109,16 +109,12 @@ fn help_lists_every_command_once_in_a_group() {
     let sections = man.lines().filter_map(|line| line.strip_prefix(".sh whitewater "));
     let all: Vec<&str> = sections.filter(|name| !name.contains(' ')).collect();
 
-    let long = scene.whitewater("--help").expect(VALID).stdout;
-    let groups = between(&long, "Start and test:", "Options:");
-    assert_eq!(described(groups), all, "{long}");
-    assert!(groups.contains("Research:\n  score "), "{long}");
-
-    let short = scene.whitewater("-h").expect(VALID).stdout;
-    let main = described(between(&short, "Commands:", "Also:"));
-    assert_eq!(main, ["init", "run", "soak", "check", "replay", "shrink", "doctor"]);
-    let rest = between(&short, "Also:", "\n\n").split(',').map(str::trim);
-    assert!(rest.eq(all.into_iter().filter(|name| !main.contains(name))), "{short}");
+    for flag in ["-h", "--help"] {
+        let help = scene.whitewater(flag).expect(VALID).stdout;
+        let main = described(between(&help, "Test your Raft or server:", "More:"));
+        let rest = between(&help, "More:", "\n\n").split(',').map(str::trim);
+        assert_eq!(Vec::from_iter(main.into_iter().chain(rest)), all, "{help}");
+    }
 }
 
 fn between<'a>(text: &'a str, start: &str, end: &str) -> &'a str {

@@ -79,7 +79,7 @@ fn episodes_that_test_nothing_do_not_pass_unnoticed() {
     let missed = episode("write", "sync nothing", "'read'", "read");
     let misspelt = episode("write", "reply to write", "'raed'", "read");
     for (scenario, code, text) in [
-        (missed.clone(), UNKNOWN, "no targeted test reached its point"),
+        (missed.clone(), UNKNOWN, "no targeted test reached the step to interrupt"),
         (format!("{missed}{reached}"), VALID, "targeted tests that did not take place"),
         (misspelt, UNKNOWN, "`raed`"),
         (episode("write", "reply to write", "'kill-one'", "read"), UNKNOWN, "no concurrent step"),

@@ -28,6 +28,7 @@ fn the_first_screens_match_their_snapshots_at_two_widths() {
         for line in [
             "",
             "run -h",
+            "soak -h",
             "rnu",
             "run --sed 1",
             "run db.toml",

@@ -136,7 +136,7 @@ fn unusable_flags_are_explained() {
         ("run --node plain.py", "chmod +x plain.py"),
         ("run --node ./missing", "cannot find the program"),
         ("run --node 'x", "is not closed"),
-        ("run --latency 5ms", "`latency` needs the backend"),
+        ("run --latency 5ms", "`latency` needs nodes that talk over stdio"),
         ("run --topology line", "needs --workload broadcast"),
         ("maelstrom test --bin cat --max-txn-length 9", "cannot be changed"),
         ("maelstrom test --bin cat --concurrency n", "such as `2n`"),

@@ -104,7 +104,7 @@ fn effect(event: &FaultEvent, group: Option<Group>) -> String {
         }
         (_, FaultParams::Kill { halt_after: Some(after), .. }) => {
             format!(
-                "{targets} {are} killed in the middle of an event, after {after} of its messages and disk operations"
+                "{targets} {are} killed while handling an input, after {after} of the resulting messages and disk operations"
             )
         }
         (_, FaultParams::Kill { between_syncs: Some(_), .. }) => {
@@ -244,10 +244,10 @@ fn link_effect(params: &LinkParams, effect: &LinkEffect) -> String {
             None => format!("all traffic is blocked on {links}"),
         },
         Withhold { types } if types.is_empty() => {
-            format!("all traffic is held until GST on {links}")
+            format!("all traffic is held back on {links}")
         }
         Withhold { types } => {
-            format!("{} are held until GST on {links}", listed(types.iter().map(String::as_str)))
+            format!("{} are held back on {links}", listed(types.iter().map(String::as_str)))
         }
         Intercept => format!("a man in the middle substitutes its key on {links}"),
         Reset { .. } => format!("connections are reset at random on {links}"),
@@ -289,7 +289,9 @@ fn healed(event: &FaultEvent, group: Option<Group>) -> Option<String> {
         Some(Group::Lie) => format!("the order to lie is lifted for {targets}"),
         Some(Group::Clock) => format!("the clock of {targets} is restored"),
         Some(Group::Membership) => "the original membership is requested".to_owned(),
-        Some(Group::Adversary) => "GST: the held messages are delivered".to_owned(),
+        Some(Group::Adversary) => {
+            "the held messages are delivered (global stabilisation time)".to_owned()
+        }
         Some(Group::Stall) => format!("the stall of {targets} ends"),
         Some(Group::Mitm) => "the man in the middle leaves".to_owned(),
         // A leadership transfer has nothing to undo.

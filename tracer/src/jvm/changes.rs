@@ -68,7 +68,7 @@ fn read(class_path: &[PathBuf], selection: &Selection) -> std::result::Result<Bu
     match class_path.first().filter(|_| build.methods.is_empty()) {
         Some(path) => Err(Incomparable::File {
             path: path.clone(),
-            reason: "has no class of the product".into(),
+            reason: "has no class of the server".into(),
         }),
         None => Ok(build),
     }

@@ -149,7 +149,7 @@ pub enum NoSites {
     )]
     Interpreter,
     /// It belongs to the operating system, such as a shell or libc.
-    #[error("is not part of the product")]
+    #[error("is not the server's own code")]
     Foreign,
     /// It has no symbols.
     #[error("is stripped")]

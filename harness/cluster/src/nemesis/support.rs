@@ -47,10 +47,9 @@ impl FaultKind {
             && self.name != super::kinds::client_links::LOSE_REPLY
     }
 
-    /// The names of the backends that support it.
-    pub fn backends(&self) -> Vec<&'static str> {
-        let all = Backend::ALL.into_iter();
-        all.filter(|backend| self.is_supported_by(*backend)).map(Backend::name).collect()
+    /// The backends that support it.
+    pub fn backends(&self) -> impl Iterator<Item = Backend> {
+        Backend::ALL.into_iter().filter(|backend| self.is_supported_by(*backend))
     }
 }
 
@@ -86,7 +85,7 @@ mod tests {
         rows.push(("random `message` triggers".to_owned(), message));
         let rows: Vec<String> =
             rows.iter().map(|(names, support)| format!("| {names} | {support} |\n")).collect();
-        let backends = Backend::ALL.map(Backend::name).join(" | ");
+        let backends = Backend::ALL.map(Backend::label).join(" | ");
         let rule = "|---".repeat(Backend::ALL.len() + 1);
         format!("\n| faults | {backends} |\n{rule}|\n{}", rows.concat())
     }

@@ -83,7 +83,7 @@ impl Backend {
         }
     }
 
-    /// Its name in `run.json`, `list faults` and messages.
+    /// Its name in `run.json` and other JSON.
     pub fn name(self) -> &'static str {
         match self {
             Backend::RealTimeTcp => "real-time-tcp",
@@ -91,6 +91,17 @@ impl Backend {
             Backend::ProtocolLockstep => "protocol-lockstep",
             Backend::TracedLockstep => "traced-lockstep",
             Backend::TracedStdio => "traced-stdio",
+        }
+    }
+
+    /// How messages and the manual call it.
+    pub fn label(self) -> &'static str {
+        match self {
+            Backend::RealTimeTcp => "real time over TCP",
+            Backend::RealTimeStdio => "real time over stdio",
+            Backend::ProtocolLockstep => "lockstep without ptrace",
+            Backend::TracedLockstep => "lockstep under ptrace",
+            Backend::TracedStdio => "lockstep under ptrace over stdio",
         }
     }
 

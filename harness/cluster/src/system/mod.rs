@@ -188,13 +188,13 @@ pub struct System {
     /// The ports that nodes listen on. If set, each node gets a network namespace.
     #[serde(default)]
     pub ports: Ports,
-    /// The client program, which translates requests to the product's own protocol.
+    /// The client program, which translates requests to the server's own protocol.
     #[serde(default)]
     pub client: Option<Client>,
     /// Test commands, as an alternative to a generated workload.
     #[serde(default)]
     pub commands: Option<test_commands::TestCommands>,
-    /// Templates of the product's commands, for the workload `api`.
+    /// Templates of the server's commands, for the workload `api`.
     #[serde(default, rename = "api")]
     api_table: Option<Box<api::Table>>,
     /// The compiled `api_table`.

@@ -658,7 +658,9 @@ impl EpisodeRunner {
         let played = || self.log.played.iter().filter(|it| it.is_reached);
         let has_no_rival = played().all(|it| it.rivals.is_empty() && !it.episode.rivals.is_empty());
         let why = match (self.points.first(), played().next()) {
-            (Some(point), None) => format!("no targeted test reached its point, such as `{point}`"),
+            (Some(point), None) => {
+                format!("no targeted test reached the step to interrupt, such as `{point}`")
+            }
             (_, Some(first)) if has_no_rival => {
                 format!(
                     "no concurrent step of a targeted test took effect, such as `{}`",

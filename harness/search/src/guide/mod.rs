@@ -23,13 +23,13 @@ use crate::run::{Backend, OpenCases, Prepared, is_scripted};
 /// How a search chooses its runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Search {
-    /// Follow up on transitions with further faults, and aim clients at old and new leaders.
+    /// Inject faults right after events such as elections, and aim clients at old and new leaders.
     Guided,
-    /// Disturb each operation, action and recovery of a product at each of its points.
+    /// Targeted tests: interrupt each of a server's operations, admin actions and recoveries at each of its steps.
     Episodes,
-    /// Random runs, and episodes until each request was followed by each kind of recovery.
+    /// Random runs, and targeted tests that follow each kind of request with each kind of recovery.
     Sequences,
-    /// Independent seeds, without the Raft suite. For a product, each also draws its pace, rate, length and faults.
+    /// Independent seeds, without the Raft suite. For an unmodified server, each seed also chooses the load, the length and the faults.
     Random,
 }
 

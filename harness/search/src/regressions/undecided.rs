@@ -35,7 +35,7 @@ impl Problem {
             Doubt::NoEffect => "no fault took effect".to_owned(),
             Doubt::Undecided(name) => match verdict.checks.iter().find(|it| it.name == *name) {
                 Some(check) if check.name == REGRESSION => check.reason.clone(),
-                Some(check) => format!("{name} is undecided: {}", check.reason),
+                Some(check) => format!("{} is undecided: {}", check.label(), check.reason),
                 None => format!("there is no check {name}"),
             },
         };

@@ -250,7 +250,7 @@ impl Reproduction {
         }
         let backend = self.prepared.backend();
         if !kind.is_supported_by(backend) && !kind.is_message_fault() {
-            return Err(format!("unsupported in {} (--mode)", backend.name()));
+            return Err(format!("unsupported in {} (--mode)", backend.label()));
         }
         let is_requested =
             |name: &str| requested.is_some_and(|all| all.iter().any(|it| it == name));

@@ -103,7 +103,7 @@ impl Outcome {
         if verdict.verdict == Overall::Unknown {
             self.inconclusive += 1;
             let undecided = verdict.checks.iter().find(|it| it.verdict == CheckVerdict::Unknown);
-            self.last_doubt = undecided.map(|it| format!("{}: {}", it.name, it.reason));
+            self.last_doubt = undecided.map(|it| format!("{}: {}", it.label(), it.reason));
         }
     }
 }

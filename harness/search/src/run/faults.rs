@@ -333,9 +333,9 @@ pub fn check_fault(
     let hits_datagrams = kind.is_message_fault() && system.loses_only_datagrams(scenario.mode);
     if !kind.is_supported_by(backend) && !hits_datagrams {
         return Err(UsageError(format!(
-            "fault {name} is unsupported on backend {}: it needs {} (--mode)",
-            backend.name(),
-            kind.backends().join(" or ")
+            "fault {name} is unsupported in {}: it needs {} (--mode)",
+            backend.label(),
+            Vec::from_iter(kind.backends().map(|it| it.label())).join(", or ")
         )));
     }
     if system.would_split_volume(name, scenario) {
@@ -656,7 +656,7 @@ mod tests {
     fn a_named_fault_that_is_unsupported_is_refused() {
         for (faults, expected) in [
             ("damage", "needs protocol-lockstep or traced-lockstep"),
-            ("client-links-drop", "unsupported on backend real-time-tcp"),
+            ("client-links-drop", "unsupported in real time over TCP"),
         ] {
             let scenario = Settings { faults: vec![faults.into()], ..Settings::default() };
             let error = choose(&scenario, &system(""), None).err().unwrap().to_string();

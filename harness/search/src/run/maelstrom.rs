@@ -89,7 +89,7 @@ pub fn check(scenario: &Settings, system: &System) -> Result<(), UsageError> {
         None if scenario.latency_dist.is_some() => "`latency_dist` needs --latency",
         Some(mean) if mean.0 > LATENCY_MAX => "`latency` is at most 1m",
         Some(_) if !is_stdio => {
-            "`latency` needs the backend real-time-stdio or traced-stdio; use --faults delay"
+            "`latency` needs nodes that talk over stdio, in real time or under ptrace; use --faults delay"
         }
         Some(_) if reorders && system.model.peer_delivery == PeerDelivery::Fifo => {
             "a random `latency` reorders messages, which needs `peer_delivery = \"lossy\"`"

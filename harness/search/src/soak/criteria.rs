@@ -145,7 +145,7 @@ impl Criteria {
             return Some(format!(
                 "{open} of {runs} runs are undecided, more than --max-undecided allows; most often {}, \
                  first with seed {}: {}",
-                kind.checks.join(", "),
+                results::Check::labels_of(&kind.checks),
                 set.first.seed_text(),
                 set.first.reason
             ));

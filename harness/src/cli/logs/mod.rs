@@ -68,7 +68,7 @@ pub struct Arguments {
     /// `LOCATION[, EXPRESSION...] [if CONDITION]`. Repeatable; needs gdb.
     #[arg(long, value_name = "STATEMENT")]
     print: Vec<Statement>,
-    /// For --print: run the programs of a pack, or of the files embedded in the run directory.
+    /// For --print: run the programs of a .pack file, or of the files embedded in the run directory.
     #[arg(long, requires = "print")]
     trust_embedded: bool,
     /// Output format.

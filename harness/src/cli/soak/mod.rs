@@ -32,7 +32,8 @@ const DEFAULT_OUT: &str = "results/soaks";
 
 /// Flags of `soak`. Each key of a scenario file has one; flags win.
 #[derive(Args)]
-#[command(after_long_help = help::soak(), args_conflicts_with_subcommands = true)]
+#[command(after_help = help::soak_short(), after_long_help = help::soak())]
+#[command(args_conflicts_with_subcommands = true)]
 #[command(mut_arg("trust_embedded", super::scenario_flags::no_embedded))]
 pub struct Arguments {
     #[command(subcommand)]
@@ -61,11 +62,11 @@ pub struct Arguments {
     #[arg(long, value_name = "I/N", requires = "seed", help_heading = "Soak")]
     #[arg(hide_short_help = true)]
     shard: Option<Shard>,
-    /// How runs are chosen [default: guided for nodes of the lockstep protocol, sequences for an unmodified server, or
-    /// episodes with --corpus, else random].
+    /// How runs are chosen [default: `guided` for nodes of the lockstep protocol; for an unmodified server `sequences`, or
+    /// `episodes` with --corpus; else `random`].
     #[arg(long, value_enum, help_heading = "Soak", hide_short_help = true)]
     search: Option<Search>,
-    /// Also continue from the targeted tests of the soaks below this directory, such as other shards'.
+    /// Continue the targeted tests of the soaks below this directory, such as those of other shards.
     #[arg(long, value_name = "DIR", help_heading = "Soak", hide_short_help = true)]
     corpus: Vec<PathBuf>,
     /// Also compare with the soaks below this directory, and retry their failures.
@@ -73,9 +74,8 @@ pub struct Arguments {
     earlier: Vec<PathBuf>,
     /// Parallel runs [default: the number of CPUs; in real time, based on measured load].
     #[arg(long, help_heading = "Soak", value_parser = clap::value_parser!(u32).range(1..=1000))]
-    #[arg(hide_short_help = true)]
     jobs: Option<u32>,
-    /// Time budget for shrinking the first failure of each kind, for testing what a known one needs, and
+    /// Time budget for shrinking the first failure of each kind, for finding the faults that a known one needs, and
     /// for retrying an earlier one; `0s` disables all three [default: 2m, in real time 10m].
     #[arg(long, value_name = "TIME", value_parser = span, help_heading = "Soak")]
     #[arg(hide_short_help = true)]
@@ -98,15 +98,14 @@ pub struct Arguments {
     #[command(flatten)]
     criteria: CriteriaFlags,
 
-    /// Parent directory for the soak directory.
+    /// Directory that gets a subdirectory for each soak; its earlier soaks are compared with this one.
     #[arg(long, value_name = "DIR", default_value = DEFAULT_OUT, help_heading = "Output")]
-    #[arg(hide_short_help = true)]
     out: PathBuf,
     /// Disk quota for retained run directories; the first run of a signature may exceed it.
     #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = units::parse_size,
           help_heading = "Output", hide_short_help = true)]
     keep: u64,
-    /// The used files to keep with each failure, within --keep, so that it replays on any machine.
+    /// Which files to archive with each failure, within --keep, so that it replays on another machine.
     #[arg(
         long,
         value_enum,

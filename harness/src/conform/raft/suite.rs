@@ -170,7 +170,7 @@ impl Attempt {
     pub fn finding(&self, result: CheckVerdict) -> Option<String> {
         let checks = || self.verdict.checks.iter().filter(|check| check.verdict == result);
         let first = checks().next()?;
-        let names: Vec<&str> = checks().map(|check| check.name.as_str()).collect();
+        let names: Vec<&str> = checks().map(|check| check.label()).collect();
         Some(format!(
             "{} ({}): {}",
             result.as_str(),

@@ -1,4 +1,4 @@
-// Translates whitewater's requests into the product's protocol.
+// Translates whitewater's requests into the server's protocol.
 package main
 
 import (

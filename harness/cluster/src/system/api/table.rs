@@ -77,7 +77,7 @@ pub struct Fence {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Tool {
-    /// The product's command-line tool and its arguments.
+    /// The server's command-line tool and its arguments.
     pub run: Vec<String>,
     /// The standard input of `run`.
     pub stdin: String,

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::system::sql::Sql;
 use crate::system::{ClientCommand, Http, Role};
 
-/// A client program, which translates the harness's requests to the product's own protocol.
+/// A client program, which translates the harness's requests to the server's own protocol.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
@@ -31,7 +31,7 @@ pub struct Client {
     /// A command that builds the program before a run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub build: Vec<String>,
-    /// The alternative to `command`: a mapping of requests to the product's HTTP API.
+    /// The alternative to `command`: a mapping of requests to the server's HTTP API.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub http: Option<Http>,
     /// Another alternative: the command-line tool of an SQL database.

@@ -13,7 +13,7 @@ use serde_json::{Map, Value as Json};
 
 use crate::net::{Ports, Protocol};
 
-/// The state lines, log patterns and decoder that turn a product's output into trace events.
+/// The state lines, log patterns and decoder that turn a server's output into trace events.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]

@@ -135,7 +135,7 @@ pub enum RestartPolicy {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum Tests {
-    /// The product, so it gets all faults.
+    /// The server, so it gets all faults.
     Product,
     /// Nothing else, so it gets only network faults.
     Service,

@@ -6,7 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Changes to the default scope, which is the product's own code.
+/// Changes to the default scope, which is the server's own code.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]

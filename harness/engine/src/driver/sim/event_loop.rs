@@ -63,7 +63,7 @@ pub(super) trait Driver {
     fn heal_disks(&mut self, id: FaultId);
 
     fn request(&mut self, node: &NodeId, _: &supervisor::Request) {
-        self.sim().records.fail(format!("this backend cannot act on single processes of {node}"));
+        self.sim().records.fail(format!("this mode cannot act on single processes of {node}"));
     }
 
     fn begin_workload(&mut self) {}

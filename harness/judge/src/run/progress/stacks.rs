@@ -238,7 +238,7 @@ fn describe(stack: &Stack, frames_max: usize) -> String {
         file => format!("{} ({}:{})", short_name(frame), results::shown(file.as_ref()), frame.line),
     };
     let places = Vec::from_iter(stack.frames.iter().take(frames_max).map(place)).join(", from ");
-    let places = if places.is_empty() { "code without the product's symbols" } else { &places };
+    let places = if places.is_empty() { "code without the server's symbols" } else { &places };
     // A dump does not show where a thread took a `java.util.concurrent` lock.
     let held = match &stack.holder {
         None => String::new(),

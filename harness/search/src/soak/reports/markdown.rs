@@ -13,7 +13,7 @@ use judge::CheckerChoice;
 use judge::triage::comparison::Status;
 use judge::triage::known::utc;
 use judge::unchecked_text;
-use results::Span;
+use results::{Check, Span};
 
 use super::acceptance::{Disuse, KnownSummary};
 use super::junit::is_flaky;
@@ -154,7 +154,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             let _ = writeln!(
                 out,
                 "| {} | {} | {} | {} |",
-                escaped(&group.checks.join(", ")),
+                escaped(&Check::labels_of(&group.checks)),
                 group.count,
                 group.first.seed_text,
                 escaped(&group.first.reason)

@@ -16,7 +16,7 @@ fn the_page_lists_new_known_and_undecided_runs() {
         "- shrunk to 2 fault events, 7 operations: `whitewater run \
          soaks/x/failures/linearizable/shrunk.toml`",
         "| liveness | 1 | 2999-01-31 | bug &lt;7> | by symptom alone |\n| log-matching | none: does it still occur?",
-        "| vacuity | 1 | 113 |",
+        "| enough-activity | 1 | 113 |",
         "- Warning: n1 wrote /srv/db",
         "| cell=1 | 50 | 3 | 1 |",
     ] {
