@@ -3,7 +3,9 @@
 //! The other modules mostly check the properties that Raft guarantees, and a wrong step breaks one
 //! of those only after several further accidents. These rules report the step itself. Each belongs
 //! to the invariant that it protects, and is here only because its breach can lose or contradict
-//! committed entries. The manual's `checks.md` lists the guards.
+//! committed entries. Each submodule lists its guards. The scripts of
+//! `node/raft/tests/core/scripts` with a `step:` header take one wrong step, and go on until a
+//! committed entry is lost or contradicted.
 //!
 //! Source: the actions of Raft's TLA+ specification (appendix B of the dissertation), and chapters
 //! 4 and 5 of the dissertation.

@@ -1,5 +1,5 @@
 //! Message streams with retention rules and acknowledging consumers. See
-//! `docs/reference/models.md#stream`.
+//! `node/adapters/nats/README.md#the-model`.
 //!
 //! Publishes are linearizable, and reads may be arbitrarily stale. Sequence numbers give the order,
 //! so there is no search: each rule compares an observation with what is certain at its time. A

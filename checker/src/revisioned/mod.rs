@@ -1,7 +1,7 @@
 //! A revisioned key-value store with transactions, leases, compaction and watches, such as etcd.
 //!
 //! The guarantees are those of <https://etcd.io/docs/v3.6/learning/api_guarantees/>.
-//! `docs/reference/models.md#revisioned-kv` specifies the operations.
+//! `node/adapters/etcd/README.md#the-model` specifies the operations.
 //!
 //! Every write creates the next revision and every response carries one, so the responses fix the
 //! linearization order. Only *gaps* remain open: revisions that no acknowledged write claims. Each

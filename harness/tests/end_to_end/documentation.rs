@@ -90,19 +90,104 @@ fn links_and_mentioned_pages_exist() {
     assert!(checked > 200, "only {checked} links were found");
 }
 
+/// Everything that may pass although it looks like a bug, each with a test in which its excuse must
+/// not apply. The manual's "Excuses" has those of a single run, under the same words.
+const EXCUSES: &[(&str, &str)] = &[
+    ("an exit after the stop signal", "the_stop_signal_excuses_an_exit_but_no_crash"),
+    (
+        "a thread or process that dies in a shutdown",
+        "a_shutdown_excuses_only_a_thread_that_it_interrupts",
+    ),
+    ("an exit after a storage fault", "memory_faults_are_distinguished_from_deliberate_exits"),
+    ("an exit after a storage fault", "a_disk_stall_explains_no_exit"),
+    (
+        "an alarm or a failed assertion after a storage fault",
+        "only_alarms_under_a_storage_fault_are_excused",
+    ),
+    (
+        "an alarm or a failed assertion after a storage fault",
+        "a_corruption_excuses_nothing_once_it_is_undone",
+    ),
+    (
+        "an exit with a transient error",
+        "crashes_other_errors_and_endless_repetition_are_not_excused",
+    ),
+    ("the exit of a container", "only_a_deliberate_exit_has_an_excuse"),
+    ("the exit of a removed member", "only_a_removed_member_may_exit_and_it_restarts_when_needed"),
+    ("an exit during an action", "an_action_explains_only_the_exits_that_its_table_allows"),
+    ("a child's fatal signal", "the_crash_of_a_child_is_a_finding_only_in_the_products_own_code"),
+    ("a child's abort, or a node's after its stop signal", "only_a_deliberate_exit_has_an_excuse"),
+    ("anything that a Byzantine node does", "only_a_deliberate_exit_has_an_excuse"),
+    ("an uncaught error", "a_dead_thread_is_a_violation_unless_the_system_file_names_its_error"),
+    ("a crash report in a log", "a_crash_accounts_only_for_its_own_report"),
+    ("a node that refuses for ever", "a_node_is_suspect_if_it_refuses_while_several_others_serve"),
+    ("a timeout", "a_hung_follower_is_a_violation_that_names_its_function"),
+    ("a failed test command", "an_unlisted_failure_is_tolerated_unless_it_is_a_crash"),
+    ("a test command that dies with its node", "only_a_command_under_faults_may_die_with_its_node"),
+    (
+        "a read with an unclear output",
+        "an_output_from_the_startup_is_an_error_unless_it_held_a_value",
+    ),
+    (
+        "a read of 0, -1 or an empty text in `write-verify`",
+        "a_value_that_nobody_wrote_counts_even_if_it_disappears",
+    ),
+    (
+        "a version that changes its value",
+        "a_version_keeps_its_value_until_the_state_may_have_been_replaced",
+    ),
+    ("replicas that differ at the end", "a_lost_quorum_excuses_no_difference_at_the_same_version"),
+    ("a node without a copy of a key", "only_a_node_that_says_so_has_no_replica"),
+    (
+        "a network fault without an effect",
+        "silence_between_nodes_excuses_only_an_idle_fault_on_their_messages",
+    ),
+    ("a skipped `[[fault]]`", "one_effective_fault_does_not_excuse_the_skip_of_a_users_fault"),
+    (
+        "a case of `conform` that is not reached",
+        "a_declaration_excuses_a_missed_situation_but_no_undecided_run",
+    ),
+    (
+        "an undecided run of a case in a soak",
+        "a_case_that_is_not_reached_fails_nothing_unless_more_is_undecided",
+    ),
+    ("one stall in the Raft suite", "a_stall_is_chance_only_if_its_repetitions_make_progress"),
+    (
+        "another reply in a bug report's script",
+        "another_reply_passes_only_if_it_is_known_to_be_allowed",
+    ),
+    ("a failed request or an exit in that script", "an_error_or_exit_passes_only_with_an_excuse"),
+    (
+        "a symptom beside an accepted failure",
+        "an_accepted_refusal_does_not_explain_a_node_that_answers_nothing",
+    ),
+    (
+        "a failure in a soak",
+        "a_written_signature_tells_fatal_errors_apart_and_a_bare_one_matches_all",
+    ),
+    ("a failure under `--base`", "only_an_equal_finding_of_the_base_excuses_one_of_the_candidate"),
+    (
+        "an undecided run in a soak, up to `--max-undecided`",
+        "a_suspected_hang_needs_a_known_failure_however_rare_it_is",
+    ),
+];
+
 #[test]
-fn each_excuse_names_a_test_that_exists() {
+fn each_excuse_has_a_test() {
     let page = std::fs::read_to_string(root().join("docs/reference/checks.md")).unwrap();
     let section = page.split("\n## ").find(|it| it.starts_with("Excuses\n")).unwrap();
-    let sources = text_files(&root().join("harness"));
+    let first_cells = section.lines().filter_map(|it| it.strip_prefix("| ")?.split(" | ").next());
+    let documented = Vec::from_iter(first_cells.filter(|it| *it != "what passes"));
+    assert!(!documented.is_empty());
+    for row in documented {
+        assert!(EXCUSES.iter().any(|(excuse, _)| *excuse == row), "EXCUSES lacks `{row}`");
+    }
 
-    let rows = Vec::from_iter(section.lines().filter(|it| it.starts_with("| ")).skip(1));
-    assert!(!rows.is_empty());
-    for row in rows {
-        for name in row.rsplit('|').nth(1).unwrap().split(',') {
-            let test = format!("fn {}(", name.trim_matches([' ', '`']));
-            assert!(sources.iter().any(|(_, text)| text.contains(&test)), "{row}");
-        }
+    let sources = text_files(&root().join("harness"));
+    for (excuse, test) in EXCUSES {
+        let definition = format!("fn {test}(");
+        let exists = sources.iter().any(|(_, text)| text.contains(&definition));
+        assert!(exists, "the test `{test}` of `{excuse}` does not exist");
     }
 }
 

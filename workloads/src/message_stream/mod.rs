@@ -1,5 +1,5 @@
 //! `stream`: message streams with retention rules and consumers. See
-//! `docs/reference/models.md#stream`.
+//! `node/adapters/nats/README.md#the-model`.
 //!
 //! An operation's key is its stream, and its value is the rest of the request. The final operations
 //! depend only on completions, so they can also be run after a script.

@@ -1,5 +1,5 @@
 //! `revisioned-kv`: requests, watches and leases of a store such as etcd. See
-//! `docs/reference/models.md#revisioned-kv`.
+//! `node/adapters/etcd/README.md#the-model`.
 //!
 //! An operation's value is its whole request, so any subset of a run's operations can be replayed
 //! as a script.

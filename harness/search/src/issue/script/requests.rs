@@ -1,7 +1,9 @@
 //! The client requests in a bug report's shell script, and what their replies must be.
 //!
 //! The script has no checker, so it recognises a wrong reply by comparing it with that of the
-//! recorded run.
+//! recorded run. Another reply passes only if it fits a linearization of its register, or is an SQL
+//! conflict. A failed request or an exit passes only after a declared refusal, the script's own
+//! fault or stop signal, or a later success after a start.
 
 use std::collections::BTreeSet;
 
