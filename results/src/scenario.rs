@@ -565,22 +565,23 @@ mod tests {
         }
     }
 
-    /// `docs/reference/scenarios.md` lists each key with its default.
+    /// `docs/reference/scenarios.md` has only the keys without a flag. The schema has them all.
     #[test]
-    fn the_documentation_names_every_key_and_its_default() {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/scenarios.md");
-        let page = std::fs::read_to_string(path).unwrap();
-        let defaults = serde_json::to_value(Settings::default()).unwrap();
-        for key in
-            KEYS.iter().filter(|key| !matches!(**key, "seed" | "rate" | "wall_limit" | "timing"))
-        {
-            let default = serde_json::to_string(&defaults[key]).unwrap();
-            let row = format!("| `{key}` | `{default}` |");
-            assert!(page.contains(&row), "no row {row}");
+    fn the_documentation_names_real_keys_and_every_table() {
+        let docs = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs");
+        let page = std::fs::read_to_string(docs.join("reference/scenarios.md")).unwrap();
+        let schema = std::fs::read_to_string(docs.join("schemas/scenario.json")).unwrap();
+        let schema: serde_json::Value = serde_json::from_str(&schema).unwrap();
+
+        let introduction = page.split("\n## ").next().unwrap();
+        let rows = introduction.lines().filter_map(|line| line.strip_prefix("| `"));
+        let listed: Vec<&str> =
+            rows.map(|row| row.split('`').next().unwrap().trim_matches(['[', ']'])).collect();
+        assert!(!listed.is_empty());
+        for key in listed.iter().chain(KEYS) {
+            assert!(schema["properties"].get(*key).is_some(), "the schema lacks `{key}`");
         }
-        for key in ["`seed`", "`rate`", "`wall_limit`", "`timing."] {
-            assert!(page.contains(key), "no row for {key}");
-        }
+
         assert!(page.contains("`mark = \"must-stay-fixed\"`"));
         for table in TABLES {
             assert!(

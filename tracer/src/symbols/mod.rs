@@ -2,6 +2,9 @@
 //!
 //! Go binaries are read through their pclntab, and others through ELF symbols and DWARF.
 //! [`changes()`] compares the functions of two builds.
+//!
+//! A lock that is called through a function pointer or Go's `sync.Locker` has no site. Neither has
+//! a library that verifies its own code.
 
 mod changes;
 mod code;

@@ -1,5 +1,5 @@
 //! The building blocks of episodes, which are short experiments that force one race on a healthy
-//! cluster (docs/internals/search.md#targeted-tests).
+//! cluster (docs/reference/scenarios.md#targeted-tests).
 //!
 //! An episode starts an operation or a recovery, such as an election (the *subject*). At a chosen
 //! *point* it runs other operations or a fault (the *rivals*), and may hold the executing thread

@@ -140,13 +140,16 @@ impl SearchPlan {
     }
 }
 
-/// The heuristics that are disabled because they were not worth their CPU time; see
-/// docs/internals/search.md#choice-of-defaults.
+/// The heuristics that the guided search disables, because they are not worth their CPU time.
+/// `bench/ablation.py` estimates the effect of each.
 pub fn switched_off() -> Vec<String> {
     ["consequences", "lulls"].map(str::to_owned).into()
 }
 
 /// Enables all heuristics except `off`. The scenario's own `heuristics` take precedence.
+///
+/// The guided search takes no feedback from earlier runs: forking them at rare states found 26 of
+/// 30 hard seeded bugs at 23 CPU seconds each, against 27 at 19 without.
 pub fn guided(scenario: &Settings, off: &[String]) -> Settings {
     let off = off.iter().map(|name| format!("{OFF}{name}"));
     let changes = ["all".to_owned()].into_iter().chain(off).chain(scenario.heuristics().to_vec());

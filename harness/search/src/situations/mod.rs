@@ -5,6 +5,14 @@
 //!
 //! `steering` has the scripts that consist of stages, and [`reached`] confirms them. [`load`] and
 //! `progress` do the same for a fault under a steady load.
+//!
+//! No case can show a breach of these rules of the paper (`paper_raft.flaws` has the others):
+//! - A granted vote resets the timer, a candidate yields to its term's leader, nextIndex starts at
+//!   the end of the log, and a message with a higher term is not dropped. A breach costs only time.
+//! - InstallSnapshot of a lower term is refused, and older snapshots are deleted. Every snapshot
+//!   holds committed state, so a breach does no harm.
+//!
+//! docs/internals/search.md#the-raft-suite lists those that may hide a bug.
 
 pub mod cases;
 pub mod load;

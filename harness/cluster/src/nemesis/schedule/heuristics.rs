@@ -6,7 +6,7 @@ use results::spelling;
 
 macro_rules! heuristics {
     ($($variant:ident $name:literal $is_default:literal,)*) => {
-        /// A heuristic. docs/internals/search.md#heuristics describes each one.
+        /// A heuristic. The list below describes each one.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Heuristic { $($variant,)* }
 
@@ -15,50 +15,82 @@ macro_rules! heuristics {
     };
 }
 
-// Changing these defaults changes the schedule of every seed.
+// Each line has the name for `--heuristics`, and whether a plain run has the heuristic. Changing
+// these defaults changes the schedule of every seed.
 heuristics! {
+    // A short run keeps to a few fault groups and triggers (Groce et al., ISSTA 2012).
     Swarm "focus" true,
+    // Faults wait for an event, such as an election.
     Moments "moments" true,
+    // Faults wait for an event that the previous fault leads to.
     Consequences "consequences" true,
+    // A fault hits the previous one's node at the same time.
     Joins "joins" true,
+    // An outage ends at an election or a snapshot.
     EarlyHeal "early-heal" true,
+    // Half of the untriggered faults hit the leader.
     LeaderBias "leader-bias" true,
+    // Kills fall between two effects or file operations.
     Halts "halts" true,
+    // Kills interrupt an operator action.
     ActionCrash "action-crash" true,
+    // A node returns from a long crash just as the leader crashes.
     RollingCrashes "rolling-crashes" true,
+    // All idle clients act when a fault begins.
     Rush "rush" true,
+    // Extra faults hit a node that has just voted, won, truncated, caught up or reconfigured.
     FollowUps "follow-ups" false,
+    // Clients write through a new leader, and then read through the old one.
     Aim "aim" false,
+    // Clients idle for random periods, because a steady load repairs stuck followers.
     Lulls "lulls" false,
+
     // `run::pace` selects these by the kind of system, so `all` does not switch them on.
+    //
+    // Servers without observers get long faults. Those runs also have a lower rate, a higher
+    // recovery limit, and only partitions, kills and pauses.
     LongFaults "long-faults" false,
     LightLoad "light-load" false,
     LongRecovery "long-recovery" false,
     PlainFaults "plain-faults" false,
+    // A fault waits for the cluster to recover from the previous one.
     Recover "recover" false,
+    // For Maelstrom nodes: one node is isolated for long, and registers are read again.
     LongOutage "long-outage" false,
     Reread "reread" false,
+    // A short disk stall precedes a kill.
     SlowSyncs "slow-syncs" false,
-    // A search selects these: see `run::profile`.
+
+    // A search selects these: see `run::profile`. The seed chooses this part of its settings.
     DrawnSize "drawn-size" false,
     DrawnPace "drawn-pace" false,
     DrawnRate "drawn-rate" false,
     DrawnLength "drawn-length" false,
     DrawnFaults "drawn-faults" false,
+    // The run keeps to the faults of a single node, or to one or two groups.
     LocalFaults "local-faults" false,
     NarrowFaults "narrow-faults" false,
+
     // Each seed of a random run replaces the first two with some of the others: see `run::profile`.
     DrawnStart "drawn-start" false,
     DrawnLoad "drawn-load" false,
+    // The first fault begins with the workload.
     OpeningFault "opening-fault" false,
+    // Both begin before the first election. Not with a client program, whose setup needs a leader.
     EarlyStart "early-start" false,
+    // Clients skip most of their operations.
     Trickle "trickle" false,
-    // The search of a product selects these.
+
+    // The search of an unmodified server selects these.
+    //
+    // Most operator actions wait for a healthy cluster.
     CalmActions "calm-actions" false,
+    // Clients pause between operations if the cluster does not recover.
     BackOff "back-off" false,
-    // The second stage of a soak of the workload `api`.
+
+    // The second stage of a soak of the workload `api`: only kills, restarts and actions.
     Recoveries "recoveries" false,
-    // The SQL client.
+    // Some or all transactions of the SQL client form rounds.
     Rounds "rounds" true,
     OnlyRounds "only-rounds" false,
     // Some runs of a search take a case of the Raft suite: see `run::situation`.
