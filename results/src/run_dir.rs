@@ -10,6 +10,14 @@
 //!            checkpoints.jsonl    periodic lengths of these files
 //!            coverage.json.zst    the functions that a traced run reached
 //!            verdict.json         the results of the checks
+//!            starts.jsonl         the command line, variables and files of each start of a node
+//!            marks.jsonl          the times of the nodes' output
+//!            observers.json       the observers' events, groups, matches and failure
+//!            episodes.json        what each targeted test did
+//!            files.json, pack.json    the host's files that the run used; those of its pack
+//!            antithesis/          assertions and API calls of the client and the test commands
+//!            commands/            the test commands' working directory, and their history
+//!            ready/               which containers have started and are healthy
 //!            nodes/<node>/node.json, log, trace.<incarnation>.jsonl, data/
 //! ```
 //!

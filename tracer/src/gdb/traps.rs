@@ -1,4 +1,7 @@
 //! Arms the stub's traps before a thread resumes, and tells their stops from those of the tracer.
+//!
+//! If a trap occurs while SIGTRAP is blocked, the kernel unblocks that signal and resets its
+//! handler. A program that uses SIGTRAP itself may then diverge.
 
 use std::collections::BTreeSet;
 

@@ -8,10 +8,13 @@
 //!            known.toml          the known failures that accept this soak
 //!            coverage.json.zst, coverage.lcov, coverage.html    the functions reached
 //!            cells/<n>.toml      the scenario of each combination
-//!            branches/<run>.toml the scenario of each fork that a report names
-//!            corpus/<key>.json   the guided search's saved states for a cell, or its ledger
+//!            situations/<run>.toml    the scenario of a steered run that a report names;
+//!                                     likewise episodes/, damped/, stages/ and branches/
+//!            suspicions/<run>.toml    a run with findings that the base lacks
+//!            contrast.json.zst   counts of what runs logged and reached
+//!            corpus/<key>.json   the ledger of a cell's targeted tests
 //!            sequences/<key>.json the ledger of the default search of a product
-//!            failures/<checks>/  the first run of each signature
+//!            failures/<checks>/  the first run of each signature; in known/ if it is accepted
 //!            packed/             the programs and files that those runs used
 //!            samples/            one valid run, and one undecided run of each kind
 //!            running/            runs in progress

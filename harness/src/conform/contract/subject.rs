@@ -22,6 +22,7 @@ use workloads::Keys;
 
 use super::{Findings, Request, Rule};
 
+/// The default `start_limit`, unless 8 election timeouts are longer.
 const START_LIMIT: Duration = Duration::from_secs(15);
 /// The largest factor by which load extends a timeout.
 const SLOWDOWN_MAX: f64 = 6.0;
