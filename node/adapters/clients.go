@@ -185,7 +185,7 @@ func RoleOf(ctx context.Context) Role {
 	return role
 }
 
-// A Call is a request in the product's own API. Reports show these (docs/reference/system-files.md#api-calls).
+// A Call is a request in the product's own API. Reports show these (node/adapters/README.md#api-calls).
 type Call struct {
 	Node    string `json:"node"`
 	Name    string `json:"call"`

@@ -1,4 +1,4 @@
-// Leadership transfer, and member replacement (docs/reference/system-files.md#member-replacement).
+// Leadership transfer, and member replacement (node/adapters/README.md#member-replacement).
 
 package main
 

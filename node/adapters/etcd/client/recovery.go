@@ -1,4 +1,4 @@
-// Disaster recovery (docs/reference/system-files.md#disaster-recovery).
+// Disaster recovery (node/adapters/README.md#disaster-recovery).
 //
 // A recovery keeps only one node's stored state. Clients are therefore fenced off first, and that
 // node then persists everything they may have observed. Only indeterminate requests can be lost.

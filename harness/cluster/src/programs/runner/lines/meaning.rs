@@ -3,6 +3,13 @@
 //! The exit code alone does not say whether a request succeeded: redis-cli exits with 0 after an
 //! error reply, and `consul kv get` with 1 for an absent key. So a result counts as a success only
 //! if a pattern says so, or if it has the shape of a result that was verified during setup.
+//!
+//! A write succeeds only with exit code 0. It is indeterminate if its result is unknown, or shows
+//! both a success and a failure. A read that exits with 0 but prints no number is one of these:
+//!
+//! - A corrupt value, if the output labels other text as the value, as in `value 8zq`.
+//! - A failure, if it matches `unavailable`, has a word such as "error", or was seen at startup.
+//! - Otherwise unclear: the read is retried, and the verdict quotes the output.
 
 use std::collections::{BTreeMap, BTreeSet};
 

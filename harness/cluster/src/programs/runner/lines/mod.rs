@@ -1,7 +1,7 @@
 //! Serves client requests with the command lines of `[client.command]`.
 //!
 //! Before the workload, the command lines are tried on a spare key. That verifies them, and gives
-//! the examples by which later results are interpreted.
+//! the examples by which later results are interpreted. The manual calls this trial the dry run.
 
 mod meaning;
 mod shape;
