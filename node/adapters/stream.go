@@ -1,4 +1,4 @@
-// The decoder protocol of docs/reference/observers.md. Each decoder's directory has a symlink to this file.
+// The decoder protocol of node/protocol/PROTOCOL.md. Each decoder's directory has a symlink to this file.
 
 package main
 

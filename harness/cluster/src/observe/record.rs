@@ -1,4 +1,4 @@
-//! The decoder protocol: records in, outputs back. docs/reference/observers.md specifies it.
+//! The decoder protocol: records in, outputs back. node/protocol/PROTOCOL.md specifies it.
 //!
 //! A decoder is an external program that knows a product's formats. It gets the nodes' traffic,
 //! file writes and log lines as JSON records, and answers with the trace events that they imply.

@@ -3,6 +3,10 @@
 //! These lines show terms, elections and, in part, votes. Some Raft invariants can thus be checked
 //! on an unmodified product that embeds such a library. Runs use this module, and so does
 //! `whitewater check` on existing logs.
+//!
+//! Ratis and KRaft log a vote after its fsync. The others log it before, so their vote binds after
+//! a crash only if its candidate has logged its arrival. A start logs no vote, so a lost one shows
+//! only if the node answers another request in that term, which is rare without pre-vote.
 
 mod formats;
 mod membership;
