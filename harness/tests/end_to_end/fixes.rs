@@ -144,10 +144,8 @@ fn the_bisect_script_of_the_guide_ignores_an_unrelated_bug() {
     let Some(scene) = failure().filter(|it| allows_with(it, "traced-programs", Some("git"))) else {
         return;
     };
-    let guide = include_str!("../../../docs/guide/failures.md");
-    let script = guide.split("```").find(|it| it.contains("exit 125")).unwrap();
-    let script =
-        script.replacen("sh\n", "", 1).replace("make build", "cc -o shards shards.c $(cat flags)");
+    let script = include_str!("../../../docs/examples/bisect.sh");
+    let script = script.replace("make build", "cc -o shards shards.c $(cat flags)");
     scene.file(
         "bisect",
         script.replace("/path/to/failing-run", "found/latest").replace("bin/etcd", "shards"),

@@ -4,6 +4,10 @@
 //! states that stay different, a lasting outage, or the recorded replies to every write and every
 //! cited read. It passes only after its [`confirmation`], with replies that are known to be allowed
 //! (see [`registers`]), and if each error and exit that it saw has an excuse.
+//!
+//! Requests are at least as far apart as in the run. After an outage, the script repeats a request
+//! that the run never got answered. A cited transaction that blocks only in the script, as it may
+//! after a fix, leaves it undecided.
 
 pub mod confirmation;
 mod faults;
