@@ -193,13 +193,16 @@ fn outcome_of(
         matches!(it.observed(), FaultEvidence::DataRefused { .. } | FaultEvidence::Abandoned { .. })
     };
     let noticed = Vec::from_iter(verdict.checks.iter().filter(is_noticed).map(|it| &*it.name));
+    // A run that was cut short is undecided whatever its workload can notice.
+    let is_cut_short =
+        verdict.checks.iter().any(|it| it.name == "completed" && it.verdict != CheckVerdict::Valid);
     match verdict.verdict {
         _ if !noticed.is_empty() => (Status::Pass, format!("violation of {}", noticed.join(", "))),
         _ if faults.iter().any(is_undone) => {
             (Status::NotReached, "a node did not start on the replaced data".to_owned())
         }
         Overall::Valid => (Status::Missed, "the run was valid".to_owned()),
-        Overall::Unknown if stays_down && !is_busy => {
+        Overall::Unknown if stays_down && !is_busy && !is_cut_short => {
             (Status::Missed, format!("the run was undecided: {}", findings(verdict)))
         }
         _ => (Status::NotReached, findings(verdict)),
@@ -227,5 +230,20 @@ fn row(id: &str, title: &str, (status, detail): (Status, String), dir: Option<Ru
         fix: None,
         signatures: Vec::new(),
         run_dir,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_interrupted_run_does_not_blame_the_workload() {
+        let status = |undecided| {
+            let checks = vec![Check::new(undecided, CheckVerdict::Unknown, "")];
+            outcome_of(&RunVerdict::new("x", checks, Vec::new()), &[], true, false).0
+        };
+        assert_eq!(status("liveness"), Status::Missed);
+        assert_eq!(status("completed"), Status::NotReached);
     }
 }
