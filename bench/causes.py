@@ -1,5 +1,19 @@
 #!/usr/bin/env python3
-"""Counts the causes to which the failures of `night.py` were attributed. Needs Python 3.11."""
+"""Counts the causes to which the failures of `night.py` were attributed. Needs Python 3.11.
+
+A cause in results/bugs/nights/*.toml has these fields:
+
+kind              `published` if we found it upstream, otherwise `new`; or `false-alarm`
+upstream          the closest report or fix, which may have another trigger or cover only part of the cause
+duplicate_of      a cause with the same fix, mistake or origin
+doubt             why a maintainer may not call it a bug: `design-limit` or `assertion-only`
+known_before      we had met it, or listed its upstream report, before the soak
+runs, minute      the number of failing runs, and the CPU minute of the first
+evidence          `reproduced` if the script `scenario` fails; otherwise `inferred` from the records and the source
+fixed_in          the earliest release in which we saw a fix
+script_shows_fix  the script fails on the soak's release, and passes on NATS 2.15.3 or etcd 3.7.5 because of that fix
+retest            the seeds that were tried, usually two or three, and their results
+"""
 
 import tomllib
 from collections import Counter

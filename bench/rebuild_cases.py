@@ -2,6 +2,7 @@
 """Compiles a server once for each change in bench/rebuilds.toml, as a case of bench/rebuilds.py.
 
 Each file NAME.patch in the case's directory, such as an upstream commit, gives a further build without that patch.
+The measurements use the commits 975fdff16 and 1161b41fc of NATS.
 """
 
 import argparse

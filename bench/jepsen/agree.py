@@ -7,6 +7,11 @@ You supply the peers: Clojure, Elle, Knossos and their dependencies, as JAR file
 DIR/data may hold the `good` and `bad` directories of Knossos's `data/cas-register`.
 
 It lists each disagreement, and keeps the histories in DIR/histories.
+
+A simulated history has 10 to 60 operations of two to five clients, and about a tenth are indeterminate. Transactions come
+from seven stores, and are checked at six levels. Elle gets `:wfr-keys?`, and also `:sequential-keys?` at the session
+levels and `:linearizable-keys?` at the strict one. Knossos uses its WGL search, and half of the simulated registers serve
+stale reads. Its own histories are under the Eclipse Public License 1.0. The names of anomalies are not compared.
 """
 
 import argparse

@@ -10,7 +10,7 @@ use crate::Error;
 /// The key of a [`PowerLoss`] in a kill's evidence, and of its summary in a verdict's `stats`.
 pub const KEY: &str = "power_loss";
 
-/// The states that power loss can leave in traced lockstep.
+/// The states that power loss can leave in lockstep under ptrace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]

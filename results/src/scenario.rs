@@ -196,7 +196,7 @@ scenario_keys! {
         /// together with the seed: the event's sequence number (`by-number`) or its virtual time
         /// (`by-time`). Default: `by-number`.
         draws: Draws = Draws::ByNumber,
-        /// The start date of the virtual clock in traced lockstep. Default: 2023-11-14.
+        /// The start date of the virtual clock in lockstep under ptrace. Default: 2023-11-14.
         date: Date = DATE_DEFAULT,
         /// Seeded bugs to enable, by their names in `describe`. Default: none.
         bug: Vec<String> = Vec::new(),
@@ -227,7 +227,7 @@ scenario_keys! {
         expect: Option<Expectation>,
         /// The outcome that the scenario must have as a regression test.
         mark: Option<Mark>,
-        /// The states that power loss can leave in traced lockstep.
+        /// The states that power loss can leave in lockstep under ptrace.
         disk_model: Option<DiskModel>,
         /// Whether faults stay within `model.tolerates`, and the majority must make progress.
         availability: Option<bool>,

@@ -40,7 +40,7 @@ pub struct Arguments {
     /// Run the Raft test suite instead of checking the node contract.
     #[arg(long)]
     raft: bool,
-    /// Run only these scenarios of the Raft suite, such as `figure-8`, or `costs`.
+    /// Run only these cases of the Raft suite, such as `figure-8`, or `costs`.
     #[arg(long, value_name = "ID", value_delimiter = ',', requires = "raft")]
     case: Vec<String>,
     /// Open bugs that do not fail the Raft suite (a TOML file; docs/guide/soak.md#known-failures).

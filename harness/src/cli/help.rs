@@ -360,7 +360,7 @@ pub fn conform() -> String {
         ],
         &[
             ("0", "every row passed, or was skipped"),
-            ("1", "a rule or scenario failed"),
+            ("1", "a rule or case failed"),
             ("2", "usage or configuration error"),
             ("3", "a row is inconclusive or missed, nothing was checked, or interrupted"),
             ("4", "harness failure: whitewater itself failed"),

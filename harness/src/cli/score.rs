@@ -35,7 +35,7 @@ const CHECKS_COLUMNS: usize = 42;
 #[command(mut_arg("bug", |it| it.help("Score only these bugs of the list")))]
 #[command(mut_arg("mode", |it| it.help("The mode of all bugs [default: lockstep]")))]
 pub struct Arguments {
-    /// A list of bugs (TOML; docs/reference/commands.md#score) [default: the system's seeded bugs].
+    /// A list of bugs (TOML; CONTRIBUTING.md#scoring-searches) [default: the system's seeded bugs].
     list: Option<PathBuf>,
 
     #[command(flatten)]

@@ -15,7 +15,7 @@ pub struct Overrides {
     pub args: Option<Vec<String>>,
     /// Additional environment variables of the nodes.
     pub env: BTreeMap<String, String>,
-    /// The states that power loss can leave in traced lockstep.
+    /// The states that power loss can leave in lockstep under ptrace.
     pub disk_model: Option<DiskModel>,
     /// The version or path to which the nodes switch during the run.
     pub upgrade_to: Option<String>,

@@ -23,6 +23,7 @@ const SEEDS_TO_BLAME: u32 = 12;
 /// The base must have had a fair chance in one of so many of its runs.
 const RUNS_PER_FAIR_RUN: u64 = 4;
 /// A failure that follows the first difference of two runs this closely probably comes from the change.
+/// In etcd, most failures of planted regressions followed at once, and those of a moved old bug after seconds.
 const DIVERGED_NS_MAX: u64 = 5_000_000;
 /// Bounds a line of the log.
 const SIGNATURES_MAX: usize = 20;
