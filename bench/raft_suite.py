@@ -1,36 +1,77 @@
 #!/usr/bin/env python3
-"""Runs `conform --raft` on the Raft libraries, and rewrites the table in docs/evidence/bugs.md."""
+"""Runs `conform --raft` on the Raft libraries, and rewrites their columns of results/bugs/raft-suite.tsv, or checks them.
+
+A run of Ratis takes about 25 CPU seconds, and a case has several runs.
+"""
 
 import argparse
 from pathlib import Path
 
 from measure import cached, output
 
-PAGE = Path(__file__).resolve().parent.parent / "docs/evidence/bugs.md"
-MARKER = "<!-- The rest is generated: bench/raft_suite.py WHITEWATER DIR -->\n"
-SYSTEMS = ["raft", "etcd-raft", "hashicorp-raft", "openraft", "raft-rs", "pysyncobj", "ratis"]
-CELLS = {"pass": "held", "fail": "**failed**", "known": "**failed**", "not-offered": "skipped", "not-reached": "inconclusive"}
+MATRIX = Path(__file__).resolve().parent.parent / "results/bugs/raft-suite.tsv"
+RESULTS = {"pass": "held", "fail": "failed", "known": "failed", "not-offered": "skipped", "not-reached": "inconclusive"}
+NOT_RUN = "not-run"
+
+# The results of one system, by case.
+Column = dict[str, str]
 
 
-def rows(whitewater: str, directory: Path, system: str) -> dict[str, dict[str, str]]:
-    """Returns a system's rows by id, from its saved report or a new one."""
+def read_matrix() -> dict[str, Column]:
+    """Returns the recorded results, by system."""
+    header, *rows = (line.split("\t") for line in MATRIX.read_text().splitlines() if not line.startswith("#"))
+    return {system: {row[0]: row[index] for row in rows} for index, system in enumerate(header[1:], start=1)}
+
+
+def write_matrix(matrix: dict[str, Column]) -> None:
+    """Replaces the rows, and keeps the comments. The first system, the built-in Raft, gives the order of the cases."""
+    lines = [line for line in MATRIX.read_text().splitlines() if line.startswith("#")]
+    lines.append("\t".join(["case", *matrix]))
+    for case in dict.fromkeys(case for column in matrix.values() for case in column):
+        lines.append("\t".join([case, *(column.get(case, NOT_RUN) for column in matrix.values())]))
+    MATRIX.write_text("\n".join(lines) + "\n")
+
+
+def run_suite(whitewater: str, directory: Path, system: str) -> Column:
+    """Returns a system's results, from its saved report or a new one."""
     command = [whitewater, "conform", system, "--raft", "--out", str(directory)]
     report = cached(directory / f"{system}.json", lambda: output(*command))
-    return {row["id"]: row for row in report["rows"]}
+    return {row["id"]: RESULTS[row["status"]] for row in report["rows"]}
 
 
-def main() -> None:
+def check(system: str, recorded: Column, current: Column) -> bool:
+    """Prints the differences, and returns whether the system passes."""
+    for case in recorded | current:
+        before, now = recorded.get(case, NOT_RUN), current.get(case, NOT_RUN)
+        if before != now:
+            print(f"{system}: {case}: {before} -> {now}")
+
+    results = [current.get(case) for case, before in recorded.items() if before == "held"]
+    held, failed = results.count("held"), results.count("failed")
+    print(f"{system}: of {len(results)} cases that held, {held} still hold and {failed} fail", flush=True)
+    # If no case holds, as when the nodes never serve, the suite has tested nothing.
+    return failed == 0 and held > 0
+
+
+def main() -> int:
+    matrix = read_matrix()
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("whitewater", help="the program")
     parser.add_argument("directory", type=Path, help="for runs and reports; an existing SYSTEM.json is reused")
+    parser.add_argument("system", nargs="?", choices=list(matrix), help="only this system")
+    parser.add_argument("--check", action="store_true", help="keep the file, and fail if a case that held now fails, or none holds")
     arguments = parser.parse_args()
-    reports = {system: rows(arguments.whitewater, arguments.directory, system) for system in SYSTEMS}
-    lines = ["", f"| scenario | {' | '.join(SYSTEMS)} |", "|---" * (len(SYSTEMS) + 1) + "|"]
-    for case in reports["raft"]:
-        cells = (CELLS[report[case]["status"]] if case in report else "not run" for report in reports.values())
-        lines.append(f"| `{case}` | {' | '.join(cells)} |")
-    PAGE.write_text(PAGE.read_text().partition(MARKER)[0] + MARKER + "\n".join(lines) + "\n")
+
+    passes = True
+    for system in [arguments.system] if arguments.system else list(matrix):
+        current = run_suite(arguments.whitewater, arguments.directory, system)
+        if arguments.check:
+            passes &= check(system, matrix[system], current)
+        else:
+            matrix[system] = current
+            write_matrix(matrix)
+    return 0 if passes else 1
 
 
 if __name__ == "__main__":
-    main()
+    raise SystemExit(main())

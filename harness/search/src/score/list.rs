@@ -211,8 +211,14 @@ mod tests {
     #[test]
     fn the_shipped_lists_load_and_name_documented_bugs() {
         let found = include_str!("../../../../docs/evidence/bugs.md");
+        let commands = include_str!("../../../../results/bugs/commands.tsv");
         for name in names("published.toml") {
-            assert!(found.contains(&format!("| [{name}](")), "{name}");
+            assert!(commands.contains(&format!("\n{name}\t")), "{name} has no command");
+        }
+        for row in commands.lines().filter(|it| !it.starts_with('#')) {
+            let columns: Vec<&str> = row.split('\t').collect();
+            assert_eq!(columns.len(), 7, "{row}");
+            assert!(found.contains(columns[0]), "bugs.md lacks {}", columns[0]);
         }
         assert!(names("real.toml").len() >= 20);
         let planted = include_str!("../../../../results/bugs/etcd-mutants/mutate.py");
