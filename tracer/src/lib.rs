@@ -7,8 +7,8 @@
 //! Outgoing traffic is returned as [`Packet`]s and [`Datagram`]s; the caller decides when, and
 //! whether, each is delivered.
 //!
-//! Every syscall is emulated, native or unsupported (`docs/internals/tracer.md#syscall-table`); [`Machine::caveats`] names
-//! the unsupported ones that a program called.
+//! Every syscall is emulated, native or unsupported (see the table in the crate's README);
+//! [`Machine::caveats`] names the unsupported ones that a program called.
 //!
 //! [`real_time`] only skews the clocks of programs that the kernel schedules.
 //!

@@ -1,7 +1,8 @@
 //! Monitors the running thread while the tracer is blocked in waitpid.
 //!
-//! A CPU-bound thread is interrupted for spin detection ([`super::spin`]). A process that stays
-//! blocked in an unintercepted syscall is killed.
+//! A CPU-bound thread is interrupted for spin detection ([`super::spin`]). The interrupt is
+//! SIGSTOP, which no thread can block. A process that stays blocked in an unintercepted syscall is
+//! killed.
 
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::JoinHandle;

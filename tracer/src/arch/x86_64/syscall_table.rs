@@ -1,4 +1,4 @@
-//! The classification of every syscall. The seccomp filter and the table in the manual
+//! The classification of every syscall. The seccomp filter and the table in the README
 //! are generated from it; a number that it lacks is unsupported.
 
 use std::sync::LazyLock;
@@ -32,7 +32,8 @@ const GROUPS: &[Group] = &[
     (
         Class::Emulated,
         "clock_gettime gettimeofday time adjtimex clock_adjtime",
-        "virtual time, also in the vDSO, with [increasing readings](#keyed-draws). CPU-time clocks read as `CLOCK_MONOTONIC`",
+        "virtual time, also in the vDSO, with increasing readings. CPU-time clocks read as \
+         `CLOCK_MONOTONIC`",
     ),
     (
         Class::Emulated,
@@ -88,7 +89,8 @@ const GROUPS: &[Group] = &[
     (
         Class::Emulated,
         "socket bind listen connect shutdown getsockname getpeername getsockopt setsockopt",
-        "TCP becomes `AF_UNIX`, with [few differences](#tcp-errors-and-timeouts); ephemeral \
+        "TCP becomes `AF_UNIX`, with \
+         [few differences](../docs/internals/tracer.md#tcp-errors-and-timeouts); ephemeral \
          ports are sequential",
     ),
     (
@@ -313,7 +315,7 @@ mod tests {
             let names: Vec<String> = names.split_whitespace().map(|it| format!("`{it}`")).collect();
             writeln!(table, "| {class} | {} | {treatment} |", names.join(", ")).unwrap();
         }
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/internals/tracer.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/README.md");
         let page = std::fs::read_to_string(path).unwrap();
         let (introduction, documented) = page.split_at(page.find("| class |").unwrap());
         if std::env::var_os("WHITEWATER_UPDATE_DOCS").is_some() {

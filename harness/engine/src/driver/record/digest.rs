@@ -1,9 +1,20 @@
 //! The digest of a run, which is equal for identical executions.
 //!
-//! It is BLAKE3 over the fields in docs/internals/determinism.md#digest, in recording order. Each
-//! [`Part`] has its own hash, which localises a divergence, and one hash covers all parts.
-//! Host-dependent values are excluded: pids, paths, addresses, wall-clock time, versions and the
-//! run id. Fields are length-prefixed, so that the encoding is injective.
+//! Each [`Part`] has its own BLAKE3 hash, which localises a divergence. It covers these fields, in
+//! recording order:
+//!
+//! - `faults`: each line of `faults.jsonl`.
+//! - `history`: time, type, process, function, key and argument; then an invocation's client and
+//!   message id, or a completion's result or error, message ids and node.
+//! - `messages`: time, source, destination, sequence number, fate, fault and the whole message.
+//! - `traces`: node index, incarnation and event.
+//! - `events`: the path and events of each trace from an observer or traced node, without log
+//!   lines, and of each Antithesis file.
+//!
+//! Each field is prefixed with its length as a little-endian `u64`, so that the encoding is
+//! injective. The hash `run` covers the format, as a little-endian `u32`, and then the parts in
+//! this order. Host-dependent values are excluded: pids, paths, addresses, wall-clock time,
+//! versions and the run id.
 
 use std::collections::BTreeMap;
 use std::fs::File;
