@@ -122,7 +122,7 @@ impl Need {
     /// The requirement, worded for messages.
     pub fn name(self) -> &'static str {
         match self {
-            Need::RoutedClients => "mode stdio or protocol lockstep",
+            Need::RoutedClients => "mode stdio, or lockstep without ptrace",
             Need::Sockets => "mode tcp, or an unmodified binary in lockstep",
             Need::OwnedClocks => "mode lockstep, or an explicit request (`--faults clock`)",
             Need::OwnedDisks => "mode lockstep",
@@ -143,7 +143,7 @@ impl Need {
                 "`[processes]`, no `antithesis`, and no traces but `leader` log patterns (`--no-trace`)"
             }
             Need::Twins => {
-                "mode stdio, protocol lockstep, or `{identity}` in the system file; and no `[roles]`"
+                "mode stdio, lockstep without ptrace, or `{identity}` in the system file; and no `[roles]`"
             }
             Need::Lie => "nodes with the feature `lie`",
             Need::Action => "a matching `[action]` in the system file",

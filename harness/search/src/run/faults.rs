@@ -655,7 +655,7 @@ mod tests {
     #[test]
     fn a_named_fault_that_is_unsupported_is_refused() {
         for (faults, expected) in [
-            ("damage", "needs protocol-lockstep or traced-lockstep"),
+            ("damage", "needs lockstep without ptrace, or lockstep under"),
             ("client-links-drop", "unsupported in real time over TCP"),
         ] {
             let scenario = Settings { faults: vec![faults.into()], ..Settings::default() };
@@ -674,7 +674,7 @@ mod tests {
             ),
             (json!({ "kind": "kill-one", "params": { "ask": "n9" } }), "`ask` needs"),
             (json!({ "kind": "kill-won" }), "no fault called `kill-won`"),
-            (json!({ "kind": "damage-one" }), "needs protocol-lockstep or traced-lockstep"),
+            (json!({ "kind": "damage-one" }), "needs lockstep without ptrace, or lockstep under"),
             (json!({ "kind": "kill-one", "targets": ["n9"] }), "no node `n9` of 5"),
             (json!({ "kind": "kill-one", "when": { "moment": "x" } }), "no moment `x`"),
             (

@@ -91,7 +91,7 @@ impl Case {
 pub fn named(id: &str) -> Result<&'static Case, String> {
     CASES.iter().find(|case| case.id == id).ok_or_else(|| {
         let known = Vec::from_iter(CASES.iter().map(|case| case.id));
-        format!("no scenario `{id}`: there are {}", known.join(", "))
+        format!("no case `{id}`: there are {}", known.join(", "))
     })
 }
 

@@ -275,7 +275,7 @@ pub(super) fn require_stub(replay: &Replay, flag: &str) -> Result<(), UsageError
     match replay.prepared.backend().is_traced() {
         true => Ok(()),
         false => Err(usage(format!(
-            "{flag} needs a run under ptrace. In protocol lockstep, add a log line and replay: that does not move the schedule"
+            "{flag} needs a run under ptrace. Without it, add a log line and replay: that does not move the schedule"
         ))),
     }
 }
