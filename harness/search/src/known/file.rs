@@ -72,7 +72,7 @@ impl Suggestion {
 
         if self.needs.faults.iter().any(|it| it == DELAY) {
             lines.push(format!(
-                "# {DELAY:?} stands for any partition, pause or other network fault."
+                "# {DELAY:?} stands for any pause, partition or other fault that holds messages up."
             ));
         }
         let lists = [

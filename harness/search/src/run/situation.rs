@@ -94,7 +94,7 @@ impl Prepared {
                     Some(need) => (false, need.name().to_owned()),
                     None => (
                         faults::is_listed(kind, system, describe),
-                        format!("`{name}` in `promises.faults`"),
+                        format!("`{name}` in the system file's `promises.faults`"),
                     ),
                 }
             }

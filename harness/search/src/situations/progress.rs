@@ -70,7 +70,7 @@ impl<'a> Fault<'a> {
 
         let timeouts = |ns: i64| ns as f64 / record.election_timeout_ns as f64;
         format!(
-            "the longest gap between writes was {:.1} of {:.0} election timeouts",
+            "the longest gap between writes was {:.1} election timeouts, in a fault that lasted {:.0}",
             timeouts(longest),
             timeouts(end - start)
         )

@@ -584,7 +584,7 @@ pub(crate) fn snapshot_prefix(record: &Record) -> Reached {
     let commit = record.at(5, until).commit;
     if commit > index {
         let evidence =
-            "the leader pipelines its entries, so it had no reason to send a snapshot".to_owned();
+            "pipelined entries reached the follower before the leader needed a snapshot".to_owned();
         return Ok(Situation { evidence, outcome: Outcome::Avoided });
     }
     require(

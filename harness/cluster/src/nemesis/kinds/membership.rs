@@ -29,7 +29,7 @@ pub const KINDS: &[&FaultKind] = &[
     },
     &FaultKind {
         name: "membership-replace",
-        summary: "remove one member, then swap it for another in a single configuration change",
+        summary: "remove one member; later add it back and remove another in a single configuration change",
         plan: |view, draw| plan(view, draw, replace),
         ..KIND
     },

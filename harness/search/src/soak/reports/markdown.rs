@@ -116,7 +116,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
 
         let accepted = groups(|group| group.is_known && group.counting == 0);
         if !accepted.is_empty() {
-            out += "\n| accepted signature | runs | first seed | complete record |\n|---|---|---|---|\n";
+            out += "\n| accepted signature | runs | first seed | history and logs |\n|---|---|---|---|\n";
         }
         for GroupSummary { title, count, first, kept, .. } in accepted {
             let kept = kept.as_ref().map_or("-".to_owned(), |it| results::shown(&folder.join(it)));
@@ -213,8 +213,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             "CPU time of whitewater and the nodes, until the last run ended: {cpu}.\n\n"
         );
     }
-    out +=
-        "| settings | runs | violations | undecided | effective faults |\n|---|---|---|---|---|\n";
+    out += "| settings of `--vary` | runs | violations | no verdict | effective faults |\n|---|---|---|---|---|\n";
     for cell in summary.cells.iter().take(CELLS_MAX) {
         let _ = writeln!(
             out,
@@ -246,8 +245,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     out + "\n</details>\n"
 }
 
-pub const ACCEPT_ADVICE: &str =
-    "To accept these failures until they are fixed, copy this file and pass it with --known:";
+pub const ACCEPT_ADVICE: &str = "To accept these failures until they are fixed, copy the soak's known.toml and pass it with --known:";
 
 /// The command that accepts a soak's failures.
 pub fn accept_command(summary: &Summary, folder: &Path) -> Option<String> {
@@ -277,8 +275,9 @@ fn tested(summary: &Summary) -> String {
     }
     let operations = successes(summary.ok, summary.ok_under_faults);
     let systems = Vec::from_iter(summary.system_names.iter().map(|it| code(it))).join(", ");
+    let modes = Vec::from_iter(summary.modes.iter().map(String::as_str)).join(", ");
     let mut out = format!(
-        "\n## Tested\n\n- System: {systems}\n- Operations: {operations}\n- Faults: {}\n",
+        "\n## Tested\n\n- System: {systems}\n- Mode: {modes}\n- Operations: {operations}\n- Faults: {}\n",
         faults(summary)
     );
     if let Some(text) = unchecked(summary) {
@@ -539,7 +538,7 @@ pub fn shrink_command(group: &GroupSummary, kept: &str) -> String {
 fn suggested_entries(summary: &Summary, groups: &[&GroupSummary]) -> String {
     let mut out =
         "\n## To accept them until they are fixed\n\nTo accept only some, copy their entries into the \
-         `--known` file:\n\n```toml\n"
+         `--known` file. An entry with `needs` accepts only runs that had such faults or operations.\n\n```toml\n"
             .to_owned();
     let mut listed = BTreeSet::new();
     let entries =
@@ -681,11 +680,15 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
         let _ = writeln!(out, "- try it on an older build: {}", code(&command));
     }
     if let Some(kept) = &group.kept {
-        let _ = writeln!(out, "- complete record: {}", code(&results::shown(&folder.join(kept))));
+        let _ = writeln!(
+            out,
+            "- the history and logs of one failing run: {}",
+            code(&results::shown(&folder.join(kept)))
+        );
     }
 
     if group.patterns.len() > 1 {
-        out += "\n| what happened | runs like it | seed |\n|---|---|---|\n";
+        out += "\n| form of the symptom | runs | first seed |\n|---|---|---|\n";
         for PatternSummary { count, first, .. } in group.patterns.iter().take(PATTERNS_MAX) {
             let reason = escaped(&truncate(&first.wording.paragraph(), REASON_CHARS));
             let _ = writeln!(out, "| {reason} | {count} | {} |", first.seed_text);

@@ -10,6 +10,11 @@ use serde::Serialize;
 use crate::soak::plan::Plan;
 use crate::soak::tally::Tally;
 
+const LEGEND: &str = "Each case is a script that tries to cause a rare sequence of events in Raft. \
+    \"Reached\" means that it succeeded and the run was checked; any failure is listed above. \
+    The other cases are untested, which is not a failure. \
+    `whitewater conform --raft SYSTEM --case NAME` runs one case, and says what happened.";
+
 /// A case counts for the best of its results in all cells.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct SuiteSummary {
@@ -55,27 +60,23 @@ impl SuiteSummary {
         }
         if let Some((why, ids)) = by_reason(&self.left_out).into_iter().max_by_key(|it| it.1.len())
         {
-            let share = if ids.len() < excluded {
-                format!("{} of them: ", ids.len())
-            } else {
-                String::new()
-            };
+            let share = if ids.len() < excluded { "for example: " } else { "" };
             let _ = write!(text, " ({share}{why})");
         }
         text
     }
 
     pub(super) fn markdown(&self) -> String {
-        let mut out = "| cases | result |\n|---|---|\n".to_owned();
+        let mut out = format!("{LEGEND}\n\n| cases | result |\n|---|---|\n");
         let mut row = |ids: Vec<&String>, result: &str| {
             let ids = Vec::from_iter(ids.into_iter().map(|id| code(id))).join(", ");
-            out.extend((!ids.is_empty()).then(|| format!("| {ids} | {} |\n", escaped(result))));
+            let result = escaped(&result.replace('`', ""));
+            out.extend((!ids.is_empty()).then(|| format!("| {ids} | {result} |\n")));
         };
 
         row(self.reached.iter().collect(), "reached");
-        for (why, ids) in by_reason(&self.not_reached) {
-            row(ids, &format!("not reached: {why}"));
-        }
+        // The reasons refer to the steps of each script, so only `summary.json` has them.
+        row(self.not_reached.keys().collect(), "not reached");
         let why = "not run in this soak: cases get at most half of it, and those with the fewest runs in earlier soaks come first";
         row(self.not_run.iter().collect(), why);
         for (why, ids) in by_reason(&self.left_out) {

@@ -150,6 +150,8 @@ pub struct Summary {
     /// The built-in names or files of the systems under test.
     #[serde(skip)]
     pub system_names: BTreeSet<String>,
+    #[serde(skip)]
+    pub modes: BTreeSet<String>,
     /// Runs of each version of the system under test.
     pub systems: BTreeMap<String, SystemSummary>,
     /// The situations, `sometimes` assertions and log patterns exercised; null if no run recorded
@@ -472,6 +474,7 @@ impl Summary {
             known_failures: KnownSummary::all(tally, &comparison.absent, now_unix_ms),
             cells_undecided: tally.cells_undecided(),
             system_names: plan.cells.iter().map(|it| it.scenario.system.clone()).collect(),
+            modes: plan.cells.iter().map(|it| it.scenario.mode.to_string()).collect(),
             cells: (0..plan.cells.len()).map(|cell| names.cell(cell, tally)).collect(),
             systems: systems.collect(),
             exercised: tally.exercised.as_ref().map(Coverage::report),
@@ -558,7 +561,7 @@ fn stopped_early(plan: &Plan, runs: u64, state: State) -> Option<String> {
     let cause = match state {
         State::Running | State::Merged => return None,
         State::Ended => "it ran out of time and stopped early",
-        State::Stopped => "it was stopped early",
+        State::Stopped => "it was stopped early by a signal or an error",
         State::Interrupted => "it was interrupted and stopped early",
     };
     match (plan.shard_runs(), plan.length) {

@@ -35,8 +35,13 @@ impl FirstRun {
         let Some((origin, path)) = self.origin.as_ref().zip(self.scenario()) else {
             return self.seed.to_string();
         };
-        let case = origin.situation.as_ref().map(|id| format!(", from the case {id}"));
-        format!("{} and {}{}", origin.seed, path.display(), case.unwrap_or_default())
+        let case = origin.situation.as_ref().map(|id| format!(", the Raft suite's script {id}"));
+        format!(
+            "{} (with the soak's file {}{})",
+            origin.seed,
+            path.display(),
+            case.unwrap_or_default()
+        )
     }
 
     /// For a run that a search steered: the scenario file that reproduces it, relative to the soak's directory.
