@@ -8,6 +8,7 @@ repository=""
 revision=""
 
 # A release archive saves the build. Its URL can stand here, or in a variable of the CI.
+# Pull requests from forks get no variables, so they need it here.
 archive=${WHITEWATER_URL:-}
 
 if [ -f apt-packages.txt ]; then

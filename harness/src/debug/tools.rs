@@ -155,7 +155,8 @@ pub fn attach(frozen: &Frozen, pid: i32, commands: &[String]) -> anyhow::Result<
     Ok(gdb)
 }
 
-/// Dumps core with gdb. The file gets its name only when it is complete.
+/// Dumps core with gdb. The file gets its name only when it is complete. A kill meanwhile leaves a
+/// directory `partial-core-*`.
 pub fn core(frozen: &Frozen, pid: i32, path: &Path) -> anyhow::Result<()> {
     let path = std::path::absolute(path)?;
     let dir = tempfile::Builder::new()

@@ -247,6 +247,7 @@ impl Reproduction {
         frontend: &'static dyn Frontend,
     ) -> Result<Outcome, UsageError> {
         let failed = |error| usage(format!("cannot write to {}: {error}", results::shown(out)));
+        // A killed search leaves this directory, which can be deleted.
         let scratch = out.join(format!(".replay-{}", std::process::id()));
         fs::create_dir_all(&scratch).map_err(failed)?;
 

@@ -2,6 +2,7 @@
 //!
 //! A run directory may come from a stranger, and names commands. Only this record shows that they
 //! are the user's own, so that the script of its bug report may be run without asking.
+//! The records, in `recorded-1`, may be deleted: scripts then stay unconfirmed.
 
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
