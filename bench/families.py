@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the systems of docs/reference/families.md in lockstep, and prints its tables.
+"""Measures the systems of docs/reference/families.md in lockstep, and prints the results as tables.
 
 Exit code 1: a correct system raised an alarm, a replay differed, or a seeded bug was not found.
 """

@@ -305,7 +305,8 @@ impl Kernel {
         Ok(stop)
     }
 
-    /// Records a pending `mmap` of a file. Returns whether it needs no handler.
+    /// Records a pending `mmap` of a file, so that reads of outside files are seen. Returns whether
+    /// it needs no handler.
     fn record_mapping(&mut self, at: usize) -> Result<bool, TraceError> {
         let r = self.scheduler[at].registers()?;
         let (protection, flags) = (r.arg(2) as i32, r.arg(3) as i32);

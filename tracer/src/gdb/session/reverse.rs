@@ -1,6 +1,9 @@
 //! `reverse-continue`: one replay finds the previous hit, and a second stops there.
 //!
 //! The second also finds the hit before that one, so going back further takes one replay each time.
+//!
+//! A watchpoint traps after its instruction, but gdb must see the state before it. So the second
+//! replay also breaks at that instruction, and saves the registers and the nearby memory.
 
 use std::time::{Duration, Instant};
 
