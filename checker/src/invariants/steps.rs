@@ -10,6 +10,8 @@
 //! Source: the actions of Raft's TLA+ specification (appendix B of the dissertation), and chapters
 //! 4 and 5 of the dissertation.
 //!
+//! Pre-votes and leadership transfers have no rules: apart from leases, safety depends on neither.
+//!
 //! The rules need complete traces. They add violations, and never make an outcome unknown.
 
 mod campaigns;

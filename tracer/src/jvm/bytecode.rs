@@ -16,7 +16,7 @@ pub(super) const MONITORENTER: u8 = 194;
 pub(super) const MONITOREXIT: u8 = 195;
 const WIDE: u8 = 196;
 
-/// In a longer method, a branch might not fit its 16 bits.
+/// A longer method runs unchanged, because a branch might not fit its 16 bits.
 const CODE_BYTES_MAX: usize = 32_767;
 
 /// Instructions that leave the operand stack as it was, and need one more slot of it. Their length

@@ -3,6 +3,10 @@
 //! Go binaries are read through their pclntab, and others through ELF symbols and DWARF.
 //! [`changes()`] compares the functions of two builds.
 //!
+//! Locks and channels are those of Go's `sync` and runtime; of Rust's `std`, `parking_lot`,
+//! `crossbeam-channel` and `tokio`; and pthreads, `mtx_t`, and `std::mutex` with its guards. An
+//! unlock that ends a branch may share its site with the other branch.
+//!
 //! A lock that is called through a function pointer or Go's `sync.Locker` has no site. Neither has
 //! a library that verifies its own code.
 

@@ -2,7 +2,8 @@
 //!
 //! The shaper does no I/O, and is shared by the proxies and traced lockstep. It runs after a
 //! message's [`Fate`](super::rule::Fate) is decided, so taps and decoders see the sender's original
-//! bytes.
+//! bytes. It sees what a proxy has read or a packet holds, so writes in quick succession may count
+//! as one for a `probability`.
 
 use super::counters::FaultCounters;
 use super::effect::{FaultId, TcpEffect};

@@ -44,6 +44,12 @@ impl Search {
     }
 
     /// The default for this kind of system; see docs/internals/search.md#choice-of-defaults.
+    /// These commands compare the searches, on the published and on the seeded bugs:
+    ///
+    /// ```sh
+    /// whitewater score results/bugs/real.toml --repeat 1 --cpu 5m --seed 1 --jobs 1
+    /// whitewater score --seed 59 --cpu 8s --jobs 1
+    /// ```
     fn default_for(prepared: &Prepared, has_corpus: bool) -> Search {
         let search = match prepared.backend() {
             // Any other search would ignore the corpus.
@@ -147,6 +153,7 @@ pub fn switched_off() -> Vec<String> {
 }
 
 /// Enables all heuristics except `off`. The scenario's own `heuristics` take precedence.
+/// There is no feedback from earlier runs: forking them at rare states finds no more bugs.
 ///
 /// The guided search takes no feedback from earlier runs: forking them at rare states found 26 of
 /// 30 hard seeded bugs at 23 CPU seconds each, against 27 at 19 without.

@@ -40,9 +40,12 @@ pub struct List {
 #[serde(deny_unknown_fields)]
 struct Entry {
     name: String,
+    /// The checks or signatures that reveal it. By default, any do.
     #[serde(default)]
     shown_by: Vec<Signature>,
+    /// The checks or signatures that never count.
     ignore: Option<Vec<Signature>>,
+    /// Text that the finding's reason must contain.
     #[serde(default)]
     contains: String,
     #[serde(default)]

@@ -1,4 +1,6 @@
 //! `partition-flap`: the links of a minority are severed for `down`, restored for `up`, and so on.
+//!
+//! In real time, a connection that backs off may miss a period in which its link is restored.
 
 use std::time::Duration;
 
