@@ -375,7 +375,7 @@ pub fn size(scenario: &Settings) -> String {
     let faults = match scenario.episodes().len() {
         0 if scenario.faults.iter().any(|it| it != "none") => "random faults".to_owned(),
         0 => counted(scenario.fault.len(), "fault event"),
-        episodes => counted(episodes, "episode"),
+        episodes => counted(episodes, "targeted test"),
     };
     format!("{faults}, {operations}, {}", counted(scenario.nodes as usize, "node"))
 }
