@@ -297,7 +297,14 @@ pub struct RunVerdict {
     /// The failures of the harness, in order of occurrence.
     #[serde(default)]
     pub harness_failures: Vec<HarnessFailure>,
-    /// Statistics, such as operation counts, rates and latencies.
+    /// Statistics, such as operation counts, rates and latencies. Where they apply, there are also:
+    ///
+    /// - `signatures`, and the `known_bugs` and `candidate_bugs` that the findings match;
+    /// - `lead_up`, `faults_at_sites` and `power_loss`: what preceded a violation;
+    /// - `unchecked_properties`, `caveats`, `suspicions`, uncaught `exceptions`, and `exclusions`
+    ///   (lines for `[api]`);
+    /// - `ok_under_faults`, `exercised`, `disruption`, `messages`, `thresholds`, `cpu_ms` (of a
+    ///   single run), `timing` (section 5.6 of the Raft paper) and `gst`.
     #[serde(default)]
     pub stats: Map<String, Json>,
     /// The counts of each kind of fault.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use results::Error;
 use results::assertions::{SDK_DIR, library_file, sdk_files};
 
-/// `voidstar.c`, compiled.
+/// `voidstar.c`, compiled. It also replaces the library of an image.
 pub const LIBRARY: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/libvoidstar.so"));
 /// The variable that names the library's output file.
 pub(crate) const LIBRARY_OUTPUT: &str = "WHITEWATER_SDK_OUTPUT";

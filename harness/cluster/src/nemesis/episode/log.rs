@@ -19,6 +19,7 @@ pub struct Log {
     #[serde(default)]
     pub format: FormatOne,
     pub menu: Menu,
+    /// `trigger.episode` in `faults.jsonl` is a position in this list, from 1.
     pub played: Vec<Played>,
 }
 

@@ -4,7 +4,7 @@ use crate::coordinator::event::Nanos;
 pub use crate::driver::container::NODE_FOLDER as FOLDER;
 
 /// Interval of health checks. It is long because each check costs a client request, and the status
-/// is used only to aim faults.
+/// is used only to aim faults and to sample the Raft log.
 pub const HEALTH_INTERVAL: Nanos = 1_000_000_000;
 
 /// Interval of the health checks of stdio nodes.
