@@ -79,7 +79,7 @@ func (d *decoder) init(record *Record) {
 			notCovered["durable-before-sent"] = "fsync, which NATS promises only with sync_interval: always"
 		}
 	} else {
-		notCovered["log-matching"] = "the logs of followers, which need traced lockstep"
+		notCovered["log-matching"] = "the logs of followers, which need --mode lockstep"
 	}
 	d.out.Supplies(events, notCovered)
 }
