@@ -164,7 +164,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
 
     out += &tested(summary);
     if let Some(report) = &summary.exercised {
-        out += "\n## Exercised\n\n";
+        out += "\n## Exercised\n\nHow often the runs caused these events:\n\n";
         for line in [report.headline()].into_iter().chain(report.omissions()) {
             let _ = writeln!(out, "- {}", escaped(&line));
         }
@@ -172,8 +172,9 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
 
     if let Some(headline) = summary.suite_headline() {
         let ids = Vec::from_iter(summary.situations.keys().map(|id| code(id))).join(", ");
-        let cases = summary.raft_suite.as_ref().map_or(format!("{ids}\n"), |it| it.markdown());
-        let _ = write!(out, "\n## Raft suite\n\n{}.\n\n{cases}", escaped(&headline));
+        let only_ids = format!("{}.\n\n{ids}\n", escaped(&headline));
+        let cases = summary.raft_suite.as_ref().map_or(only_ids, |it| it.markdown());
+        let _ = write!(out, "\n## Raft suite\n\n{cases}");
     }
 
     if let Some(sequences) = &summary.sequences {
@@ -213,7 +214,8 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             "CPU time of whitewater and the nodes, until the last run ended: {cpu}.\n\n"
         );
     }
-    out += "| settings of `--vary` | runs | violations | no verdict | effective faults |\n|---|---|---|---|---|\n";
+    out +=
+        "| settings | runs | violations | undecided | effective faults |\n|---|---|---|---|---|\n";
     for cell in summary.cells.iter().take(CELLS_MAX) {
         let _ = writeln!(
             out,
@@ -618,7 +620,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
             1 => writeln!(out, "- to repeat its run: {}", code(&command)),
             _ => writeln!(
                 out,
-                "- its seeds are {seeds}{more}; to repeat one of them: {}",
+                "- the failing seeds are {seeds}{more}; to repeat one of them: {}",
                 code(&command)
             ),
         };
@@ -688,7 +690,7 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     }
 
     if group.patterns.len() > 1 {
-        out += "\n| form of the symptom | runs | first seed |\n|---|---|---|\n";
+        out += "\n| what happened | runs | first seed |\n|---|---|---|\n";
         for PatternSummary { count, first, .. } in group.patterns.iter().take(PATTERNS_MAX) {
             let reason = escaped(&truncate(&first.wording.paragraph(), REASON_CHARS));
             let _ = writeln!(out, "| {reason} | {count} | {} |", first.seed_text);

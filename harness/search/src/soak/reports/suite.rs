@@ -11,8 +11,8 @@ use crate::soak::plan::Plan;
 use crate::soak::tally::Tally;
 
 const LEGEND: &str = "Each case is a script that tries to cause a rare sequence of events in Raft. \
-    \"Reached\" means that it succeeded and the run was checked; any failure is listed above. \
-    The other cases are untested, which is not a failure. \
+    \"Reached\" means that those events occurred, not that the run passed: failures are listed above. \
+    The other cases are untested. One is \"left out\" if the system does not support it. \
     `whitewater conform --raft SYSTEM --case NAME` runs one case, and says what happened.";
 
 /// A case counts for the best of its results in all cells.
@@ -46,8 +46,7 @@ impl SuiteSummary {
         (!planned.is_empty() || !this.left_out.is_empty()).then_some(this)
     }
 
-    /// The counts, and the most common reason to leave a case out.
-    pub fn headline(&self) -> String {
+    fn counts(&self) -> String {
         let (missed, waiting, excluded) =
             (self.not_reached.len(), self.not_run.len(), self.left_out.len());
         let all = plural((self.reached.len() + missed + waiting + excluded) as u64, "case");
@@ -58,6 +57,12 @@ impl SuiteSummary {
         {
             text.extend((count > 0).then(|| format!(", {count} {what}")));
         }
+        text
+    }
+
+    /// The counts, and the most common reason to leave a case out.
+    pub fn headline(&self) -> String {
+        let (mut text, excluded) = (self.counts(), self.left_out.len());
         if let Some((why, ids)) = by_reason(&self.left_out).into_iter().max_by_key(|it| it.1.len())
         {
             let share = if ids.len() < excluded { "for example: " } else { "" };
@@ -67,7 +72,7 @@ impl SuiteSummary {
     }
 
     pub(super) fn markdown(&self) -> String {
-        let mut out = format!("{LEGEND}\n\n| cases | result |\n|---|---|\n");
+        let mut out = format!("{}.\n\n{LEGEND}\n\n| cases | result |\n|---|---|\n", self.counts());
         let mut row = |ids: Vec<&String>, result: &str| {
             let ids = Vec::from_iter(ids.into_iter().map(|id| code(id))).join(", ");
             let result = escaped(&result.replace('`', ""));
@@ -77,7 +82,7 @@ impl SuiteSummary {
         row(self.reached.iter().collect(), "reached");
         // The reasons refer to the steps of each script, so only `summary.json` has them.
         row(self.not_reached.keys().collect(), "not reached");
-        let why = "not run in this soak: cases get at most half of it, and those with the fewest runs in earlier soaks come first";
+        let why = "not run in this soak: the suite gets at most half of a soak, and the next soak begins with these cases";
         row(self.not_run.iter().collect(), why);
         for (why, ids) in by_reason(&self.left_out) {
             row(ids, &format!("left out: {why}"));

@@ -35,13 +35,13 @@ impl FirstRun {
         let Some((origin, path)) = self.origin.as_ref().zip(self.scenario()) else {
             return self.seed.to_string();
         };
-        let case = origin.situation.as_ref().map(|id| format!(", the Raft suite's script {id}"));
-        format!(
-            "{} (with the soak's file {}{})",
-            origin.seed,
-            path.display(),
-            case.unwrap_or_default()
-        )
+        match &origin.situation {
+            // The soak's directory and the seed suffice to repeat a case.
+            Some(id) if path.starts_with("situations") => {
+                format!("{} (in the Raft suite's case {id})", origin.seed)
+            }
+            _ => format!("{} (with the soak's file {})", origin.seed, path.display()),
+        }
     }
 
     /// For a run that a search steered: the scenario file that reproduces it, relative to the soak's directory.

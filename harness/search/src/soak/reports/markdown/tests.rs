@@ -72,7 +72,7 @@ fn a_signature_lists_a_few_of_its_messages_as_they_were() {
 #[test]
 fn paths_stay_inside_their_code_spans() {
     let text = page(&summary(), Path::new("`a``\n\u{1b}"));
-    assert!(text.contains(r"record: ``` `a``\n\u{1b}/failures/linearizable/9 ```"), "{text}");
+    assert!(text.contains(r"failing run: ``` `a``\n\u{1b}/failures/linearizable/9 ```"), "{text}");
     assert!(text.contains(r"``` whitewater run $'`a``\x0a\x1b/failures/"), "{text}");
 }
 
