@@ -12,6 +12,8 @@ from measure import cached, output
 MATRIX = Path(__file__).resolve().parent.parent / "results/bugs/raft-suite.tsv"
 RESULTS = {"pass": "held", "fail": "failed", "known": "failed", "not-offered": "skipped", "not-reached": "inconclusive"}
 NOT_RUN = "not-run"
+# Chance can leave a few cases inconclusive. If many are, the suite has stopped testing.
+HELD_SHARE_MIN = 0.8
 
 # The results of one system, by case.
 Column = dict[str, str]
@@ -49,8 +51,7 @@ def check(system: str, recorded: Column, current: Column) -> bool:
     results = [current.get(case) for case, before in recorded.items() if before == "held"]
     held, failed = results.count("held"), results.count("failed")
     print(f"{system}: of {len(results)} cases that held, {held} still hold and {failed} fail", flush=True)
-    # If no case holds, as when the nodes never serve, the suite has tested nothing.
-    return failed == 0 and held > 0
+    return failed == 0 and held >= max(1, HELD_SHARE_MIN * len(results))
 
 
 def main() -> int:
@@ -59,7 +60,7 @@ def main() -> int:
     parser.add_argument("whitewater", help="the program")
     parser.add_argument("directory", type=Path, help="for runs and reports; an existing SYSTEM.json is reused")
     parser.add_argument("system", nargs="?", choices=list(matrix), help="only this system")
-    parser.add_argument("--check", action="store_true", help="keep the file, and fail if a case that held now fails, or none holds")
+    parser.add_argument("--check", action="store_true", help="keep the file, and fail if a case that held now fails, or many no longer hold")
     arguments = parser.parse_args()
 
     passes = True

@@ -6,5 +6,5 @@ import sys
 from pathlib import Path
 
 stats = json.loads(Path(sys.argv[1]).read_text(encoding="utf-8"))["stats"]
-failures = {signature.split(" (")[0] for signature in stats["signatures"]}
-sys.exit(not 0 < len(failures) <= len(stats.get("known_bugs", [])))
+# A verdict names the bugs that its findings match, but not which finding matched. So each signature needs a bug of its own.
+sys.exit(not 0 < len(set(stats["signatures"])) <= len(stats.get("known_bugs", [])))
