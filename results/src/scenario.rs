@@ -188,8 +188,8 @@ scenario_keys! {
         recovery_limit: Span = Span(Duration::from_secs(30)),
         /// The transport and clock of the run. Default: `tcp`.
         mode: Mode = Mode::Tcp,
-        /// The disk model in protocol lockstep, if the node supports it. With `late-sync`, fsync
-        /// has latency and a kill loses unsynced writes; `forget-unsynced` has only the loss;
+        /// The disk model in lockstep without ptrace, if the node supports it. With `late-sync`,
+        /// fsync has latency and a kill loses unsynced writes; `forget-unsynced` has only the loss;
         /// `real` has neither. Default: `late-sync`.
         disk: Disk = Disk::LateSync,
         /// In lockstep, the input from which random latency, loss and fsync time are derived,

@@ -153,7 +153,6 @@ pub fn switched_off() -> Vec<String> {
 }
 
 /// Enables all heuristics except `off`. The scenario's own `heuristics` take precedence.
-/// There is no feedback from earlier runs: forking them at rare states finds no more bugs.
 ///
 /// The guided search takes no feedback from earlier runs: forking them at rare states found 26 of
 /// 30 hard seeded bugs at 23 CPU seconds each, against 27 at 19 without.

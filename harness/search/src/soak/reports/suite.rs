@@ -12,7 +12,7 @@ use crate::soak::tally::Tally;
 
 const LEGEND: &str = "Each case is a script that tries to cause a rare sequence of events in Raft. \
     \"Reached\" means that those events occurred, not that the run passed: failures are listed above. \
-    The other cases are untested. One is \"left out\" if the system does not support it. \
+    The other cases are untested. One is \"left out\" if the system or the settings exclude it. \
     `whitewater conform --raft SYSTEM --case NAME` runs one case, and says what happened.";
 
 /// A case counts for the best of its results in all cells.
