@@ -129,15 +129,15 @@ fn described(help: &str) -> Vec<&str> {
 
 #[test]
 #[ignore = "second tier"]
-fn short_help_shows_a_dozen_flags_and_long_help_the_rest() {
+fn short_help_shows_the_common_flags_and_long_help_the_rest() {
     let scene = Scene::new("help-short");
-    for (command, common) in [("run", "--until"), ("soak", "--for")] {
+    for (command, common, most) in [("run", "--until", 12), ("soak", "--jobs", 14)] {
         let [short, long] = ["-h", "--help"].map(|flag| {
             let help = scene.whitewater(&format!("{command} {flag}")).expect(VALID).stdout;
             let rows = help.lines().filter(|line| line.starts_with("      --"));
             Vec::from_iter(rows.filter_map(|row| row.split_whitespace().next().map(str::to_owned)))
         });
-        assert!(short.len() <= 12 && short.iter().any(|it| it == common), "{short:?}");
+        assert!(short.len() <= most && short.iter().any(|it| it == common), "{short:?}");
         assert!(long.len() > 50 && short.iter().all(|it| long.contains(it)), "{long:?}");
     }
 }

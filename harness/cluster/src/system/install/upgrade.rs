@@ -39,7 +39,7 @@ impl Upgrade {
         let mut system = System::load(&scenario.system)?;
         let backend = system.backend(scenario.mode);
         if !backend.capabilities().restarts {
-            return Err(format!("it cannot run in {} (--mode)", backend.label()).into());
+            return Err(format!("it needs another mode than {} (--mode)", backend.label()).into());
         }
         if !system.model.durable {
             return Err("it needs `model.durable`".into());
