@@ -262,7 +262,13 @@ fn a_leader_event_with_only_its_term_suffices_for_some_cases() {
     let pattern = r"observer.log = [{ event = 'leader', regex = 'is leader .*term=(?<term>\d+)' }]";
     let raft = include_str!("../../systems/raft.toml").replace("describe =", "#");
     let system = scene.file("s.toml", format!("features = ['status']\n{pattern}\n{raft}"));
-    for case in ["deposed-read", "restart-roles", "idle-leader", "stale-append", "late-copies"] {
+    for case in ["deposed-read", "restart-roles", "idle-leader", "late-copies"] {
         scene.whitewater(&format!("conform {system} --raft --case {case} --out out")).expect(VALID);
+    }
+
+    // These cases compare logs. They are skipped, and not tried in vain.
+    for case in ["stale-append", "removed-node"] {
+        let done = scene.whitewater(&format!("conform {system} --raft --case {case} --out out"));
+        assert!(done.words().contains("or the trace event `append`"), "{done}");
     }
 }

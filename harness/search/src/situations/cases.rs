@@ -174,7 +174,7 @@ cases! {
         "A leader sends heartbeats to all followers, and each resets their election timer (Raft paper, 5.2)." => PROGRESS;
     idle_link "idle-link" [] "the link between an idle leader and one follower fails"
         "A node that hears from a leader grants no vote within the minimum election timeout (Raft dissertation, 4.2.3)." => &[];
-    stale_append "stale-append" [] "entries of a deposed leader arrive late"
+    stale_append "stale-append" [APPEND] "entries of a deposed leader arrive late"
         "AppendEntries of a lower term is refused, and its sender steps down (Raft paper, 5.1)." => TRUNCATION;
     stale_request "stale-request" [VOTE] "a vote request of an earlier term arrives late"
         "RequestVote of a lower term is refused (Raft paper, 5.1)." => ONE_VOTE;
@@ -204,7 +204,7 @@ cases! {
         "A follower deletes a conflicting entry and all that follow it, also before they are durable (Raft paper, figure 2)." => &["log-matching"];
     outdated_term "outdated-term" [APPEND, VOTE] "the only node that can win has the lowest term"
         "A node adopts a higher term from any reply, also from a refused pre-vote (Raft paper, 5.1)." => PROGRESS;
-    removed_node "removed-node" [Membership] "a node campaigns, unaware of its removal"
+    removed_node "removed-node" [APPEND, Membership] "a node campaigns, unaware of its removal"
         "A node that hears from a leader grants no vote within the minimum election timeout (Raft dissertation, 4.2.3)." => &[];
 
     @under_load

@@ -184,7 +184,8 @@ impl Record {
 
     /// Whether a node started again in a period.
     pub fn has_restarted(&self, node: &NodeId, period: &Period) -> bool {
-        let mut starts = self.of(node).filter(|it| matches!(it.kind, TraceKind::Start(_)));
+        // The `start` of a partial trace has no fields, so it is no `TraceKind::Start`.
+        let mut starts = self.of(node).filter(|it| it.kind.name() == "start");
         starts.any(|it| it.head.inc > 0 && period.contains(&it.head.t_ns))
     }
 
