@@ -17,6 +17,8 @@ use super::{CLOSE_NS, Records, Scope, Step, seconds};
 use crate::activity::Fault;
 
 const FAULTS_MAX: usize = 3;
+/// Each stall is at another place in the code, and the story cannot tell which one has the race.
+const STALLS_MAX: usize = 2;
 /// The story includes every fault of a script that has at most this many.
 const SCRIPTED_MAX: usize = 5;
 /// A stall makes a race only with what happens during it, or at once after it.
@@ -101,6 +103,9 @@ pub(super) fn chosen(
             _ if is_short_script => true,
             Reason::Restart if candidate.from >= scope.begin => told.len() < FAULTS_MAX,
             Reason::Election => told.len() < FAULTS_MAX,
+            Reason::Concurrent if candidate.group == Some(Group::Stall) => {
+                told.iter().filter(|it| it.group == candidate.group).count() < STALLS_MAX
+            }
             Reason::Restart | Reason::Concurrent => told.len() < FAULTS_MAX && !is_repeat,
             // An invariant fails at the wrong step itself, so its cause is never far.
             Reason::Time => told.is_empty() && records.evidence.places.is_empty(),
@@ -183,7 +188,11 @@ impl<'a> Candidate<'a> {
                 lasts_until(0)
                     && (!has_traces || cited.has_reconfiguration(self.from.max(scope.begin)))
             }
-            Some(Group::Stall) => hits && self.to >= scope.end.saturating_sub(AFTER_STALL_NS),
+            // The damage of a race can last, as in a stale cache, so an earlier step counts too.
+            Some(Group::Stall) => {
+                let window = self.from..=self.to.saturating_add(AFTER_STALL_NS);
+                hits && scope.moments.iter().any(|it| window.contains(it))
+            }
             // The nodes that remain must form the quorum.
             _ if self.is_outage() => lasts_until(if hits { CLOSE_NS } else { 0 }),
             _ => hits && lasts_until(CLOSE_NS),

@@ -127,6 +127,8 @@ struct Scope {
     nodes: BTreeSet<String>,
     begin: u64,
     end: u64,
+    /// The times of the steps that show the violation, and `end`.
+    moments: Vec<u64>,
 }
 
 impl Scope {
@@ -233,7 +235,8 @@ impl Records<'_> {
         let end = successes.filter_map(|it| it.call.as_ref()?.answered).fold(onset, u64::max);
         let end = end.max(restart.unwrap_or(0));
         let begin = steps.iter().map(Step::start).fold(onset, u64::min);
-        let mut scope = Scope { nodes, begin, end };
+        let moments = steps.iter().filter(|it| it.is_evidence).map(|it| it.time);
+        let mut scope = Scope { nodes, begin, end, moments: moments.chain([end]).collect() };
 
         let entries = cited.lead_up(self, &scope);
         scope.begin = entries.iter().map(Step::start).fold(begin, u64::min);
