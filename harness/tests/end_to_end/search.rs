@@ -21,7 +21,7 @@ fn score_compares_searches_resumes_and_merges_shards() {
     let list = scene.file(
         "bugs.toml",
         "[scenario]\nbug = [\"vote-after-term\"]\n[[bug]]\nname = \"seen\"\n\
-         [[bug]]\nname = \"other\"\nchecks = [\"lock\"]\n",
+         [[bug]]\nname = \"other\"\nshown_by = [\"lock\"]\n",
     );
     let score = |more: &str| {
         let args = format!("score {list} {SHORT} --seed 1 --format json {more}");
@@ -59,7 +59,7 @@ fn score_compares_searches_resumes_and_merges_shards() {
         let refused = scene.whitewater(&format!("score {list} {wrong}")).expect(USAGE);
         assert!(refused.words().contains(named), "{refused}");
     }
-    let typo = scene.file("typo.toml", "[[bug]]\nname = \"a\"\nchecks = [\"election-safty\"]\n");
+    let typo = scene.file("typo.toml", "[[bug]]\nname = \"a\"\nshown_by = [\"election-safty\"]\n");
     assert!(scene.whitewater(&format!("score {typo}")).expect(USAGE).words().contains("-safty`"));
     let args =
         format!("score {SHORT} --bug vote-after-term --repeat 1 --search random --format json");
