@@ -5,7 +5,7 @@
 #
 # To test a node of your own, start from this image and add the node and its system file.
 # Unmodified servers need more privileges than the default: see "Privileges" in docs/start/install.md.
-FROM docker.io/library/rust:1.95-slim-bookworm AS build
+FROM docker.io/library/rust:1.100-slim-bookworm AS build
 WORKDIR /source
 COPY . .
 RUN cargo build --release --locked

@@ -242,7 +242,7 @@ fn a_zip_needs_no_modification_times() {
     // directory consists of the flags alone.
     for flags in [2, 4, 6] {
         let mut options = zip::write::FullFileOptions::default();
-        options.add_extra_data(0xbeef, [flags], true).unwrap();
+        options.add_extra_field(0xbeef, [flags], true).unwrap();
         let mut zip = zip::ZipWriter::new(Cursor::new(Vec::new()));
         for name in ["a.jsonl", "b.jsonl"] {
             zip.start_file(name, options.clone()).unwrap();

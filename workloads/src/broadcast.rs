@@ -25,7 +25,7 @@ fn grid(nodes: &[NodeId]) -> Json {
         let (left, right) = (!at.is_multiple_of(width), at % width + 1 < width);
         let places = [
             at.checked_sub(1).filter(|_| left),
-            Some(at + 1).filter(|_| right),
+            right.then_some(at + 1),
             at.checked_sub(width),
             Some(at + width),
         ];

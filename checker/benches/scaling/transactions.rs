@@ -90,10 +90,11 @@ impl Store {
     /// them.
     fn unreplicated(&self, now: usize, random: &mut Random) -> Vec<usize> {
         let (mut turns, mut keys) = (Vec::new(), Vec::new());
-        for turn in now.saturating_sub(4 * CLIENTS)..now {
-            if random.chance(30) || self.accessed[turn].iter().any(|key| keys.contains(key)) {
+        let first = now.saturating_sub(4 * CLIENTS);
+        for (turn, accessed) in (first..).zip(&self.accessed[first..now]) {
+            if random.chance(30) || accessed.iter().any(|key| keys.contains(key)) {
                 turns.push(turn);
-                keys.extend_from_slice(&self.accessed[turn]);
+                keys.extend_from_slice(accessed);
             }
         }
         turns

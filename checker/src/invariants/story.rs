@@ -494,11 +494,11 @@ mod tests {
         nodes.start_all().payload(4);
         // Each node claims to have received its entry from the other.
         nodes.append(1, 1, &[1]).append(2, 1, &[1]).apply(1, 1, 4).apply(2, 1, 5);
-        for node in 0..2 {
-            for item in &mut nodes.nodes[node].items {
+        for (node, other) in nodes.nodes.iter_mut().zip(["n2", "n1"]) {
+            for item in &mut node.items {
                 let TraceItem::Event(event) = item else { continue };
                 if let TraceKind::Append(append) = &mut event.kind {
-                    append.src = NodeId::new(format!("n{}", 2 - node));
+                    append.src = NodeId::new(other);
                 }
             }
         }

@@ -271,8 +271,7 @@ pub fn generate_history(bytes: &[u8]) -> (ModelSpec, Vec<Event>) {
     let mut events: Vec<Event> = Vec::new();
     let mut open: [Option<Event>; 8] = Default::default();
     let mut names: [i64; 8] = [0, 1, 2, 3, 4, 5, 6, 7];
-    for (line, pair) in (1_u64..).zip(rest.chunks_exact(2).take(400)) {
-        let (what, which) = (pair[0], pair[1]);
+    for (line, &[what, which]) in (1_u64..).zip(rest.as_chunks().0.iter().take(400)) {
         let process = usize::from(what & 7);
         let event = match open[process].take() {
             None => {

@@ -152,7 +152,7 @@ impl Unpacker<'_> {
             }
 
             // Some Windows tools write backslashes as separators.
-            let name = self.name(entry.name().replace('\\', "/").as_bytes())?;
+            let name = self.name(entry.name().map_err(damaged)?.replace('\\', "/").as_bytes())?;
             if !(self.is_wanted)(&name) {
                 self.files.insert(name, None);
                 continue;

@@ -69,8 +69,9 @@ impl Code {
     pub(super) fn of(thread: Pid) -> Code {
         let auxv = std::fs::read(format!("/proc/{thread}/auxv")).unwrap_or_default();
         let (words, _) = auxv.as_chunks::<8>();
-        let entry = words.chunks_exact(2).find(|it| u64::from_le_bytes(it[0]) == libc::AT_ENTRY);
-        let entry = entry.map_or(0, |it| u64::from_le_bytes(it[1]));
+        let (pairs, _) = words.as_chunks();
+        let entry = pairs.iter().find(|[key, _]| u64::from_le_bytes(*key) == libc::AT_ENTRY);
+        let entry = entry.map_or(0, |[_, value]| u64::from_le_bytes(*value));
 
         let mut code = Code { executable: Executable::of(thread), entry, files: Vec::new() };
         code.learn(thread);

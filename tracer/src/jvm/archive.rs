@@ -55,7 +55,7 @@ impl<'a> Rewriting<'a> {
     ) -> io::Result<Option<Vec<u8>>> {
         let mut jar = ZipArchive::new(Cursor::new(bytes))?;
         // The product has copied a jar, and so got ours.
-        if jar.file_names().any(|it| it.contains(helper::NAME)) {
+        if jar.file_names().flatten().any(|it| it.contains(helper::NAME)) {
             return Ok(None);
         }
 

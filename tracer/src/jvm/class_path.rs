@@ -61,8 +61,8 @@ pub(super) fn unpack(
     jar: &mut ZipArchive<impl Read + Seek>,
     wants: &dyn Fn(&str) -> bool,
 ) -> io::Result<Files> {
-    let paths =
-        Vec::from_iter(jar.file_names().filter(|it| is_wanted(it, wants)).map(str::to_owned));
+    let wanted = jar.file_names().flatten().filter(|it| is_wanted(it, wants));
+    let paths = Vec::from_iter(wanted.map(String::from));
     let (mut files, mut room) = (Files::new(), JAR_BYTES_MAX);
 
     for path in paths {

@@ -69,7 +69,8 @@ impl Copies {
         let wants = |class: &str| self.selection.may_select(class);
         let mut read = || {
             let index = ZipArchive::new(io::BufReader::new(&file))?;
-            let is_wanted = index.file_names().any(|it| class_path::is_wanted(it, &wants));
+            let is_wanted =
+                index.file_names().flatten().any(|it| class_path::is_wanted(&it, &wants));
             file.rewind()?;
             is_wanted.then(|| class_path::read_jar(&file)).transpose()
         };

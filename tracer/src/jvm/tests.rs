@@ -23,7 +23,11 @@ fn jar(entries: &[(&str, &[u8])]) -> Vec<u8> {
 }
 
 fn names(jar: &[u8]) -> Vec<String> {
-    zip::ZipArchive::new(Cursor::new(jar)).unwrap().file_names().map(str::to_owned).collect()
+    zip::ZipArchive::new(Cursor::new(jar))
+        .unwrap()
+        .file_names()
+        .map(|it| it.unwrap().into())
+        .collect()
 }
 
 #[test]

@@ -397,7 +397,7 @@ fn set_up_namespaces(
             command.iter().chain([args.directory]).chain(args.folders.iter().skip(1).step_by(2));
         let words = words.map(|word| path(word).into());
         let named = NamedPaths::new(words.chain(std::env::vars_os().map(|(_, value)| value)));
-        let folders = args.folders.chunks_exact(2).map(|pair| (path(&pair[0]), path(&pair[1])));
+        let folders = args.folders.as_chunks().0.iter().map(|[from, to]| (path(from), path(to)));
         root::enter(
             path(args.root),
             path(args.base),

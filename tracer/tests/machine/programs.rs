@@ -429,7 +429,7 @@ fn send_bulk(address: &str, bytes: usize) {
 }
 
 fn write() {
-    for number in 1.. {
+    for number in 1..=u64::MAX {
         let mut file = File::create("a").unwrap();
         file.write_all(number.to_string().as_bytes()).unwrap();
         file.sync_all().unwrap();

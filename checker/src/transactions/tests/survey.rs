@@ -222,7 +222,7 @@ fn a_later_anomaly_on_the_same_keys_leaves_the_earlier_one() {
 #[test]
 fn a_finding_without_a_cycle_has_the_keys_that_its_transactions_share() {
     let found = survey(Keys::Registers, &parse("rx wx1 wy1 wz1; ry wx2"), "PL-SI", "").violations;
-    assert_eq!(found[0].keys, [b'x', b'y'].map(|it| Value::Int(key(it) as i64)).into());
+    assert_eq!(found[0].keys, b"xy".map(|it| Value::Int(key(it) as i64)).into());
 }
 
 #[test]

@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     fn role_map(then: [&str; 2], now: [&str; 2]) -> Vec<String> {
-        let role = |name: &str| Some(NodeId::new(name)).filter(|_| !name.is_empty());
+        let role = |name: &str| (!name.is_empty()).then(|| NodeId::new(name));
         let roles = |[leader, node]: [&str; 2]| Roles { leader: role(leader), node: role(node) };
         let nodes = ["n1", "n2", "n3"].map(NodeId::new);
         let role_map = RoleMap::new(&nodes, &roles(then), &roles(now));

@@ -339,7 +339,7 @@ fn scan_log(
     find: Find<'_>,
     collector: &mut Collector,
 ) -> std::io::Result<()> {
-    let service = Some(&manifest.internal.service).filter(|_| node.as_str() == CLIENT_PROGRAM);
+    let service = (node.as_str() == CLIENT_PROGRAM).then_some(&manifest.internal.service);
     let before_dump = manifest.internal.log_bytes_before_dump.get(node).copied();
     let length = service.and_then(|it| it.client_log_bytes).or(before_dump).unwrap_or(u64::MAX);
     let mut log = match File::open(run.node_log(node)) {

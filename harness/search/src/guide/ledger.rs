@@ -144,7 +144,7 @@ impl Ledger {
 
         for Played { episode, is_reached, rivals, aftermath, points, .. } in &log.played {
             if episode.subject == IDLE {
-                self.add_idle(Some(points.clone()).filter(|_| counts_misses));
+                self.add_idle(counts_misses.then(|| points.clone()));
                 continue;
             }
 

@@ -75,7 +75,7 @@ impl Race {
         let mut inject = |kind: &'static FaultKind, after: Duration, lasts: Option<Duration>| {
             let mut cause = hit.cause.clone();
             if let Cause::Fired { when, .. } = &mut cause {
-                when.after = Some(Span(after)).filter(|_| !after.is_zero());
+                when.after = (!after.is_zero()).then_some(Span(after));
             }
             let node = (kind.name != "partition-leader").then(|| node.clone());
             cluster.faults.direct(now + nanos(after), kind, node, lasts, cause)

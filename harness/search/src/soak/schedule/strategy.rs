@@ -366,7 +366,7 @@ impl<D> Scheduler<'_, D> {
     }
 
     fn experiment(&mut self, is_last: bool) -> Option<Job> {
-        let tally = Some(self.store.tally()).filter(|_| self.extra.is_none())?;
+        let tally = self.extra.is_none().then(|| self.store.tally())?;
         let Planned { experiment, original, folder } = self.experiments.next(
             tally,
             |cell| self.setup.budget(cell),

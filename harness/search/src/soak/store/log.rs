@@ -322,14 +322,14 @@ impl RunLog {
         let fail = |doing, source| Error::Io { doing, path: path.to_path_buf(), source };
         let opened = OpenOptions::new().read(true).append(true).create(true).open(path);
         let mut file = opened.map_err(|error| fail("open", error))?;
-        let mut last = [b'\n'];
+        let mut last = *b"\n";
         let is_empty = file.metadata().map_err(|error| fail("read", error))?.len() == 0;
         if !is_empty {
             file.seek(SeekFrom::End(-1))
                 .and_then(|_| file.read_exact(&mut last))
                 .map_err(|error| fail("read", error))?;
         }
-        if last != [b'\n'] {
+        if last != *b"\n" {
             file.write_all(b"\n").map_err(|error| fail("write", error))?;
         }
         Ok(RunLog { file, path: path.to_path_buf(), is_torn: false })

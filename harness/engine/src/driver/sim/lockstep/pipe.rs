@@ -166,8 +166,6 @@ impl Pipe {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Write as _;
-
     use super::*;
 
     #[test]
