@@ -1,10 +1,11 @@
 module kv
 
-go 1.23.0
+go 1.27
 
 require github.com/lni/dragonboat/v4 v4.0.0-20250723143628-076c7f6497dc
 
 require (
+	github.com/DataDog/zstd v1.4.5 // indirect
 	github.com/HdrHistogram/hdrhistogram-go v1.1.2 // indirect
 	github.com/VictoriaMetrics/metrics v1.18.1 // indirect
 	github.com/armon/go-metrics v0.0.0-20180917152333-f0300d1749da // indirect

@@ -1,6 +1,6 @@
 module whitewater/bench
 
-go 1.25.0
+go 1.27
 
 require (
 	go.etcd.io/etcd/client/v3 v3.6.5

@@ -1,6 +1,6 @@
 module whitewater/adapters/etcd/decoder
 
-go 1.26.0
+go 1.27
 
 require (
 	go.etcd.io/etcd/server/v3 v3.6.17

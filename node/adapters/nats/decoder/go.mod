@@ -1,10 +1,10 @@
 module whitewater/adapters/nats/decoder
 
-go 1.22
+go 1.27
 
 require (
-	github.com/klauspost/compress v1.18.0
-	github.com/minio/highwayhash v1.0.3
+	github.com/klauspost/compress v1.21.1
+	github.com/minio/highwayhash v1.0.4
 )
 
-require golang.org/x/sys v0.21.0 // indirect
+require golang.org/x/sys v0.51.0 // indirect
