@@ -4,8 +4,6 @@ Validates TOML files against docs/schemas, from the repository's root, and tests
 A file must be a system file, a scenario or a list of known failures, unless OTHER_FORMATS has its path.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import sys

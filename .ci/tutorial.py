@@ -5,8 +5,6 @@ A `python` block replaces node.py or, if it is indented, methods of its class. I
 output under a command gives the expected exit code and violated checks. Its other text is not compared.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

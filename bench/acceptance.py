@@ -4,7 +4,7 @@
     bench/acceptance.py WHITEWATER DIR nats@2.12.2
 
 It soaks the script of each cause of the first half hour, and collects the suggested entries in DIR/known.toml. It then
-soaks every script with those entries, under other seeds. Run it from the project's root; it needs Python 3.11. A second
+soaks every script with those entries, under other seeds. Run it from the project's root. A second
 invocation reuses the finished soaks in DIR.
 """
 

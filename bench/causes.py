@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Counts the causes to which the failures of `night.py` were attributed. Needs Python 3.11.
+"""Counts the causes to which the failures of `night.py` were attributed.
 
 A cause in results/bugs/nights/*.toml has these fields:
 

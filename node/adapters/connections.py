@@ -45,10 +45,7 @@ class Connection:
         return not self.received and not readable.poll(0)
 
 
-C = typing.TypeVar("C", bound=Connection)
-
-
-class Pool(typing.Generic[C]):
+class Pool[C: Connection]:
     """Lends each connection to one request at a time."""
 
     def __init__(self, connect: collections.abc.Callable[[str], C]) -> None:

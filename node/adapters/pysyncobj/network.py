@@ -1,7 +1,5 @@
 """A PySyncObj transport over whitewater's messages, with the connection semantics of the library's TCP transport."""
 
-from __future__ import annotations
-
 import base64
 import pickle
 from typing import Any, Callable

@@ -1,7 +1,5 @@
 """Runs PySyncObj in virtual time, and translates client requests."""
 
-from __future__ import annotations
-
 import gzip
 import json
 import os

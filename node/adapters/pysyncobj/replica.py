@@ -4,8 +4,6 @@ The library has no hooks for its log or votes. `observe` therefore compares its 
 before each message is sent or entry applied. The overridden private methods only add tracing.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import pickle

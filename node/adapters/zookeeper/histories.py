@@ -4,8 +4,6 @@ A history is a path in a tree of transactions, and a slot is a position on that 
 derived from zxids, so a server that misses a transaction disagrees with the others from there on.
 """
 
-from __future__ import annotations
-
 import collections
 import hashlib
 from dataclasses import dataclass, field
