@@ -22,7 +22,7 @@ def load(product: str, *arguments: str) -> dict:
         return runpy.run_path(str(HERE / product / "client.py"))["answer"].__globals__
 
 
-def replying(*replies: bytes) -> "mock._patch":
+def replying(*replies: bytes) -> mock._patch:
     """Each new connection receives the next of `replies`, then EOF."""
     sockets = [mock.Mock(recv=mock.Mock(side_effect=[reply, b""])) for reply in replies]
     return mock.patch("socket.create_connection", side_effect=sockets)
@@ -133,7 +133,7 @@ class Clients(unittest.TestCase):
                     self.assertEqual(json.loads(client.stdout.readline())["body"]["code"], 10, program)
 
     def test_cometbft_reads_ignore_replays_and_keep_stale_values(self) -> None:
-        def read(blocks: "list[bytes]", stored: bytes) -> int:
+        def read(blocks: list[bytes], stored: bytes) -> int:
             def call(node: str, path: str, height: int = 0, **_: str) -> dict:
                 if path == "block":
                     return {"block": {"data": {"txs": [base64.b64encode(blocks[height - 1])]}}}

@@ -9,7 +9,7 @@ import sys
 FINAL_READS = 3
 
 turns = itertools.cycle(["mine", "chain"])
-looks: "collections.Counter[int]" = collections.Counter()
+looks: collections.Counter[int] = collections.Counter()
 for line in sys.stdin:
     message = json.loads(line)
     ask = message.get("ask")

@@ -53,7 +53,7 @@ class Vote(typing.NamedTuple):
     block: str
 
 
-def parse(pattern: "re.Pattern[str]", text: str) -> "re.Match[str]":
+def parse(pattern: re.Pattern[str], text: str) -> re.Match[str]:
     match = pattern.search(text)
     if not match:
         raise ValueError(f"unknown format: {text:.200}")
@@ -103,7 +103,7 @@ class Node:
         if vote.type == "precommit":
             self.precommits[vote.height, vote.round, vote.validator, vote.time].add(vote.block)
 
-    def count_prevote(self, line: Json) -> "Json | None":
+    def count_prevote(self, line: Json) -> Json | None:
         vote = parse_vote(line["vote"])
         self.count(vote)
         majority = parse(MAJORITY, line["prevotes"])["block"]
@@ -120,7 +120,7 @@ class Node:
         for block in self.precommits[key]:
             self.count(Vote("precommit", *key, block))
 
-    def logged(self, line: Json) -> "Json | None":
+    def logged(self, line: Json) -> Json | None:
         """The event of a line. The `logs` key of system.toml must select these messages."""
         self.just_counted = []
         message = str(line["_msg"]).lower()  # 1.0 capitalises the messages.

@@ -39,7 +39,7 @@ def counted(validator: int, time: str = "T1") -> dict:
     return log("added vote to precommit", height=7, round=2, validator=ADDRESSES[validator], vote_timestamp=time)
 
 
-def prevoted(validator: int, block: str, majority: "str | None" = None) -> dict:
+def prevoted(validator: int, block: str, majority: str | None = None) -> dict:
     found = "<nil>" if majority is None else f"{majority}:1:0123456789AB"
     votes = f"VoteSet{{H:7 R:2 T:SIGNED_MSG_TYPE_PREVOTE +2/3:{found}(0.75) BA{{4:xxx_}} map[]}}"
     return log("added vote to prevote", vote=vote("Prevote", validator, block), prevotes=votes)

@@ -2,7 +2,8 @@
 
 import base64
 import pickle
-from typing import Any, Callable
+from collections.abc import Callable
+from typing import Any
 
 import whitewater as ww
 from pysyncobj.node import Node  # type: ignore[import-not-found]

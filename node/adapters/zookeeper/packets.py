@@ -67,7 +67,7 @@ class Stream:
         packets, self._packets = self._packets, []
         return packets
 
-    def _parse(self) -> Generator[int, bytes, None]:
+    def _parse(self) -> Generator[int, bytes]:
         while True:
             code, zxid, length = HEAD.unpack((yield HEAD.size))
             if code not in KINDS:
@@ -95,12 +95,12 @@ def _buffer() -> Generator[int, bytes, bytes]:
     return (yield (yield from _length()))
 
 
-def _identity() -> Generator[int, bytes, None]:
+def _identity() -> Generator[int, bytes]:
     yield from _buffer()
     yield from _buffer()
 
 
-def _snapshot() -> Generator[int, bytes, None]:
+def _snapshot() -> Generator[int, bytes]:
     """Skips a snapshot: sessions, ACLs and znodes.
 
     A snapshot has no length prefix, so it must be parsed to find the next packet.
