@@ -1,4 +1,4 @@
-cmake_minimum_required(VERSION 3.16)
+cmake_minimum_required(VERSION 4.4)
 project(libraft-node C)
 add_compile_options(-g -O1 -Wall -Wextra)
 

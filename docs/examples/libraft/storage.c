@@ -51,7 +51,7 @@ static struct raft_configuration all_voters(void) {
 
 static struct raft_snapshot *read_snapshot(void) {
     struct ww_entry saved = ww_log_read(storage.log).snapshot;
-    if (saved.index == 0) return NULL;
+    if (saved.index == 0) return nullptr;
 
     struct raft_snapshot *snapshot = allocate(sizeof *snapshot);
     snapshot->index = saved.index;

@@ -1,5 +1,7 @@
-cmake_minimum_required(VERSION 3.16)
+cmake_minimum_required(VERSION 4.4)
 project(my-raft C) # For C++, add CXX.
+set(CMAKE_C_STANDARD 23)
+set(CMAKE_CXX_STANDARD 23)
 
 # whitewater needs the debug information for coverage and stack traces. Assertions stay enabled.
 add_compile_options(-g -O1 -Wall -Wextra)

@@ -5,7 +5,7 @@ pkg_check_modules(JANSSON REQUIRED IMPORTED_TARGET GLOBAL jansson>=2.13)
 
 add_library(whitewater STATIC
   journal.c json.c launch.c messages.c process.c raft_log.c server.c state_lines.c store.c)
-set_target_properties(whitewater PROPERTIES C_STANDARD 11 C_STANDARD_REQUIRED ON)
+target_compile_features(whitewater PUBLIC c_std_23)
 target_compile_definitions(whitewater PRIVATE _GNU_SOURCE)
 target_include_directories(whitewater PUBLIC .)
 target_link_libraries(whitewater PUBLIC PkgConfig::JANSSON Threads::Threads)

@@ -13,7 +13,7 @@ __attribute__((returns_nonnull)) void *ww_allocated(void *pointer);
 // Like sprintf, into a string that the caller frees.
 __attribute__((format(printf, 1, 2))) char *ww_format(const char *format, ...);
 
-// These take the reference to `value`, and exit if it is NULL or memory runs out.
+// These take the reference to `value`, and exit if it is nullptr or memory runs out.
 void ww_json_set(json_t *object, const char *key, json_t *value);
 void ww_json_push(json_t *array, json_t *value);
 
@@ -21,7 +21,7 @@ void ww_json_push(json_t *array, json_t *value);
 char *ww_json_encode(const json_t *value);
 
 // Jansson's integers are signed, but `seed` and `msg_id` have 64 unsigned bits. So one integer
-// above INT64_MAX wraps around to a negative one, which sets `is_wrapped`. Returns NULL on an
+// above INT64_MAX wraps around to a negative one, which sets `is_wrapped`. Returns nullptr on an
 // error.
 json_t *ww_json_decode(const char *text, bool *is_wrapped, json_error_t *error);
 

@@ -52,7 +52,7 @@ static void sync_directory(const char *path) {
 struct ww_journal *ww_journal_open(const struct ww_launch *launch, const char *name,
                                    ww_replay *replay, void *context) {
     struct ww_journal *journal = ww_allocated(malloc(sizeof *journal));
-    pthread_mutex_init(&journal->mutex, NULL);
+    pthread_mutex_init(&journal->mutex, nullptr);
     journal->path = ww_format("%s/%s", launch->data_dir, name);
     journal->fd = open(journal->path, O_RDWR | O_CREAT | O_APPEND | O_CLOEXEC, 0644);
     if (journal->fd < 0) fail("open", journal->path);

@@ -19,15 +19,15 @@ char *ww_json_encode(const json_t *value) {
 }
 
 // Copies the text, with the integer that ends at `end` converted from uint64_t to int64_t. Returns
-// NULL if it is no uint64_t.
+// nullptr if it is no uint64_t.
 static char *wrap_integer(const char *text, int end) {
     int start = end;
     while (start > 0 && isdigit((unsigned char)text[start - 1])) start--;
-    if (start > 0 && text[start - 1] == '-') return NULL;
+    if (start > 0 && text[start - 1] == '-') return nullptr;
 
     errno = 0;
-    uint64_t value = strtoull(text + start, NULL, 10);
-    if (errno != 0 || value <= INT64_MAX) return NULL;
+    uint64_t value = strtoull(text + start, nullptr, 10);
+    if (errno != 0 || value <= INT64_MAX) return nullptr;
 
     return ww_format("%.*s%" PRId64 "%s", start, text, (int64_t)value, text + end);
 }

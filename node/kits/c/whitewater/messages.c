@@ -29,10 +29,10 @@ static const struct command *find_command(const char *type) {
     for (size_t i = 0; i < sizeof COMMANDS / sizeof *COMMANDS; i++) {
         if (strcmp(COMMANDS[i].type, type) == 0) return &COMMANDS[i];
     }
-    return NULL;
+    return nullptr;
 }
 
-// Returns the error with which to refuse the request, or NULL.
+// Returns the error with which to refuse the request, or nullptr.
 static json_t *validate(const struct pending_request *pending, bool is_wrapped) {
     const char *dest = json_string_value(json_object_get(pending->envelope, "dest"));
     if (!dest || strcmp(dest, pending->node_id) != 0) {
@@ -54,7 +54,7 @@ static json_t *validate(const struct pending_request *pending, bool is_wrapped) 
             return ww_error(WW_MALFORMED, "a required field is missing");
         }
     }
-    return NULL;
+    return nullptr;
 }
 
 void ww_dispatch(const struct ww_service *service, struct ww_connection *connection,
@@ -127,7 +127,7 @@ void ww_reply(struct ww_request *request, json_t *body) {
 json_t *ww_error(enum ww_error_code code, const char *text) {
     json_t *body = ww_allocated(json_pack("{s:s, s:i}", "type", "error", "code", (int)code));
 
-    // A library's message may be NULL or invalid UTF-8, and the reply needs none.
+    // A library's message may be nullptr or invalid UTF-8, and the reply needs none.
     json_t *message = json_string(text);
     if (message) ww_json_set(body, "text", message);
     return body;

@@ -43,7 +43,7 @@ char *ww_format(const char *format, ...) {
     va_start(arguments, format);
     int size = vasprintf(&text, format, arguments);
     va_end(arguments);
-    return ww_allocated(size < 0 ? NULL : text);
+    return ww_allocated(size < 0 ? nullptr : text);
 }
 
 void ww_buffer_append(struct ww_buffer *buffer, const void *data, size_t size) {

@@ -196,7 +196,7 @@ struct ww_log *ww_log_open(const struct ww_launch *launch, bool has_fixed_voters
     log->launch = launch;
     log->has_fixed_voters = has_fixed_voters;
     log->state.first = 1;
-    pthread_mutex_init(&log->mutex, NULL);
+    pthread_mutex_init(&log->mutex, nullptr);
 
     log->journal = ww_journal_open(launch, "raft-log", apply, log);
     log->synced = log->state.last;
@@ -236,7 +236,7 @@ void ww_log_save_term(struct ww_log *log, uint64_t term, int vote) {
 
     pthread_mutex_lock(&log->mutex);
     if (term != log->state.term || vote != log->state.vote) {
-        write_change(log, (struct change){.operation = SAVE_TERM, .term = term, .vote = vote}, NULL,
+        write_change(log, (struct change){.operation = SAVE_TERM, .term = term, .vote = vote}, nullptr,
                      0);
         log->is_candidate = vote == log->launch->self;
     }
@@ -261,7 +261,7 @@ void ww_log_truncate(struct ww_log *log, uint64_t index) {
                  log->state.snapshot.index);
     }
     if (index <= log->state.last) {
-        write_change(log, (struct change){.operation = TRUNCATE, .index = index}, NULL, 0);
+        write_change(log, (struct change){.operation = TRUNCATE, .index = index}, nullptr, 0);
     }
     pthread_mutex_unlock(&log->mutex);
 }
@@ -276,7 +276,7 @@ void ww_log_compact(struct ww_log *log, uint64_t index) {
     pthread_mutex_lock(&log->mutex);
     uint64_t covered = min(index, log->state.snapshot.index);
     if (covered >= log->state.first) {
-        write_change(log, (struct change){.operation = COMPACT, .index = covered}, NULL, 0);
+        write_change(log, (struct change){.operation = COMPACT, .index = covered}, nullptr, 0);
     }
     pthread_mutex_unlock(&log->mutex);
 }

@@ -36,7 +36,7 @@ struct ww_connection {
     bool awaits_writable;
 };
 
-// The listener's `connection` is NULL.
+// The listener's `connection` is nullptr.
 static void watch(int epoll, int operation, int fd, uint32_t events,
                   struct ww_connection *connection) {
     struct epoll_event event = {.events = events, .data.ptr = connection};
@@ -84,7 +84,7 @@ void ww_connection_send(struct ww_connection *connection, const char *line) {
 }
 
 static void accept_client(const struct ww_server *server) {
-    int fd = accept4(server->listener, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    int fd = accept4(server->listener, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (fd < 0) {
         if (errno == EAGAIN || errno == EINTR || errno == ECONNABORTED) return;
         ww_fatal("cannot accept a client: %s", strerror(errno));
@@ -96,7 +96,7 @@ static void accept_client(const struct ww_server *server) {
     connection->epoll = server->epoll;
     connection->fd = fd;
     atomic_init(&connection->references, 1);
-    pthread_mutex_init(&connection->mutex, NULL);
+    pthread_mutex_init(&connection->mutex, nullptr);
     watch(server->epoll, EPOLL_CTL_ADD, fd, EPOLLIN, connection);
 }
 
@@ -178,7 +178,7 @@ struct ww_server *ww_server_open(const struct ww_launch *launch, ww_handler *han
     server->listener = listen_on(launch->client_address);
     server->epoll = epoll_create1(EPOLL_CLOEXEC);
     if (server->epoll < 0) ww_fatal("epoll_create1: %s", strerror(errno));
-    watch(server->epoll, EPOLL_CTL_ADD, server->listener, EPOLLIN, NULL);
+    watch(server->epoll, EPOLL_CTL_ADD, server->listener, EPOLLIN, nullptr);
     return server;
 }
 

@@ -13,7 +13,7 @@ struct ww_store {
 
 struct ww_store *ww_store_new(void) {
     struct ww_store *store = ww_allocated(malloc(sizeof *store));
-    pthread_mutex_init(&store->mutex, NULL);
+    pthread_mutex_init(&store->mutex, nullptr);
     store->values = ww_allocated(json_object());
     return store;
 }

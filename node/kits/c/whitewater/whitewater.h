@@ -1,4 +1,4 @@
-// The node side of whitewater's contract (PROTOCOL.md), for C11 and C++.
+// The node side of whitewater's contract (PROTOCOL.md), for C23 and C++23.
 //
 // No function returns an error. As the contract requires, an invalid configuration exits with
 // code 2, and any other failure, such as a full disk, exits with code 1.
@@ -6,7 +6,6 @@
 #define WHITEWATER_H
 
 #include <jansson.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 
@@ -66,7 +65,7 @@ enum ww_error_code {
 struct ww_request {
     const char *type;
     const json_t *body;
-    // For read, write and cas, the payload to propose and to pass to ww_store_apply. Else NULL.
+    // For read, write and cas, the payload to propose and to pass to ww_store_apply. Else nullptr.
     const char *command;
     size_t command_size;
 };
