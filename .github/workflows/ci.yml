@@ -21,6 +21,19 @@ jobs:
       - uses: actions/checkout@v6
       - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy
       - run: rustup default stable
+      - uses: actions/setup-go@v6
+        with: { go-version: "1.27", cache: false }
+      - uses: actions/setup-python@v6
+        with: { python-version: "3.15" }
+      - uses: actions/setup-java@v5
+        with: { distribution: temurin, java-version: "25" }
+      - uses: actions/setup-node@v6
+        with: { node-version: "26" }
+      - if: matrix.steps == 'nightly'
+        run: pip install 'cmake==4.4.*'
+      - name: Select a compiler that knows -std=c23
+        if: contains(matrix.steps, 'lint')
+        run: sudo ln -s /usr/bin/gcc-14 /usr/local/bin/cc
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ strategy.job-index }}
@@ -72,6 +85,12 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - run: rustup toolchain install stable --profile minimal && rustup default stable
+      - uses: actions/setup-go@v6
+        with: { go-version: "1.27", cache: false }
+      - uses: actions/setup-python@v6
+        with: { python-version: "3.15" }
+      - uses: actions/setup-java@v5
+        with: { distribution: temurin, java-version: "25" }
       - uses: Swatinem/rust-cache@v2
       - name: Allow user namespaces, which Ubuntu 24.04 restricts
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0

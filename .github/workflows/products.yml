@@ -16,9 +16,11 @@ jobs:
     steps:
       - uses: actions/checkout@v6
       - uses: actions/setup-go@v6
-        with:
-          go-version: stable
-          cache: false
+        with: { go-version: "1.27", cache: false }
+      - uses: actions/setup-python@v6
+        with: { python-version: "3.15" }
+      - uses: actions/setup-java@v5
+        with: { distribution: temurin, java-version: "25" }
       - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy
       - run: rustup default stable
       - name: Allow user namespaces, which Ubuntu 24.04 restricts

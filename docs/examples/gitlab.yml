@@ -2,15 +2,19 @@
 # It needs install-whitewater.sh, in which you name the source of whitewater.
 .whitewater:
   # Any image that has Rust and can build your node.
-  image: rust:1.95
+  image: rust:1.100
   before_script:
     # Lockstep keeps the nodes' data in /dev/shm, which Docker limits to 64 MB. GitLab.com's privileged runners can remount it.
     - |
       if [ "$(df -k --output=size /dev/shm | tail -n 1)" -le 65536 ]; then
         mount -o remount,size=50% /dev/shm || echo "warning: /dev/shm may fill up; raise shm_size in the runner's [runners.docker]"
       fi
-    - if [ -f go.mod ] || [ -f client/go.mod ]; then apt-get update && apt-get install -y golang-go; fi
-    - if [ -f pom.xml ]; then apt-get update && apt-get install -y default-jdk-headless maven; fi
+    # The starter kits and the built-in adapters need these versions. Remove what you do not use.
+    - export PATH="$HOME/.local/bin:/usr/local/go/bin:$PATH"
+    - apt-get update && apt-get install -y pipx && pipx install uv && uv python install --default 3.15
+    - if [ -f go.mod ] || [ -f client/go.mod ]; then curl -fsSL "https://go.dev/dl/go1.27.5.linux-$(dpkg --print-architecture).tar.gz" | tar -xzC /usr/local; fi
+    - if [ -f pom.xml ]; then apt-get install -y openjdk-25-jdk-headless maven; fi
+    - if [ -f CMakeLists.txt ]; then pipx install 'cmake==4.4.*'; fi
     - sh install-whitewater.sh
     - export PATH="$PWD/.whitewater/bin:$PATH"
   cache:

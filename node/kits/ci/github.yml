@@ -16,6 +16,15 @@ jobs:
         with:
           # A pull request is checked out as a merge commit, whose first parent is the base.
           fetch-depth: 2
+      # The starter kits and the built-in adapters need these versions. Remove what you do not use.
+      - uses: actions/setup-go@v6
+        with: { go-version: "1.27", cache: false }
+      - uses: actions/setup-python@v6
+        with: { python-version: "3.15" }
+      - uses: actions/setup-java@v5
+        with: { distribution: temurin, java-version: "25" }
+      - if: hashFiles('CMakeLists.txt') != ''
+        run: pip install 'cmake==4.4.*'
       - uses: actions/cache/restore@v5
         id: cached
         with:
