@@ -99,7 +99,7 @@ func (l *RaftLog) Truncate(index uint64) {
 		Check(fmt.Errorf("cannot truncate from entry %d: the snapshot ends at %d", index, l.state.Snapshot.Index))
 	}
 	if index <= l.state.Last {
-		l.write(logChange{Operation: "truncate", LogEntry: LogEntry{Index: index}})
+		l.write(logChange{Operation: "truncate", Index: index})
 	}
 }
 
@@ -116,7 +116,7 @@ func (l *RaftLog) SaveSnapshot(snapshot LogEntry) {
 func (l *RaftLog) Compact(index uint64) {
 	defer l.lock()()
 	if covered := min(index, l.state.Snapshot.Index); covered >= l.state.First {
-		l.write(logChange{Operation: "compact", LogEntry: LogEntry{Index: covered}})
+		l.write(logChange{Operation: "compact", Index: covered})
 	}
 }
 
