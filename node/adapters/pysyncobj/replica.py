@@ -59,7 +59,7 @@ class Replica(SyncObj):  # type: ignore[misc]
         self.recover()
         self.trace_snapshots()
 
-    @replicated  # type: ignore[misc]
+    @replicated  # type: ignore[untyped-decorator]
     def execute(self, client: str, body: str) -> ww.Json:
         return self.store.apply(json.loads(body))
 
