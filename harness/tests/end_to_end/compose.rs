@@ -56,7 +56,10 @@ const SIGNAL: &str =
 pub fn install(root: &Path, program: &str) {
     let listed = Command::new("ldd").arg(program).output().unwrap().stdout;
     let listed = String::from_utf8(listed).unwrap();
-    for file in listed.split_whitespace().filter(|it| it.starts_with('/')).chain([program]) {
+    // The loader needs its cache to find a library outside the standard directories.
+    let cache = Some("/etc/ld.so.cache").filter(|it| Path::new(it).exists());
+    let libraries = listed.split_whitespace().filter(|it| it.starts_with('/'));
+    for file in libraries.chain(cache).chain([program]) {
         let copy = root.join(&file[1..]);
         std::fs::create_dir_all(copy.parent().unwrap()).unwrap();
         std::fs::copy(file, copy).unwrap();
