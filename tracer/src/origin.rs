@@ -171,10 +171,14 @@ pub fn is_system_library(file_name: &str) -> bool {
 /// Whether a source file is outside toolchains, system headers, Cargo's registry and bundled
 /// allocators.
 pub fn is_own_file(file: &str) -> bool {
+    // The paths of Rust's standard library and its dependencies, as its build has remapped them.
+    let rust = ["/rustc/", "/rust/deps/", "/cargo/registry/", "library/"];
     let toolchains =
         ["/registry/src/", "/rustlib/src/", "/include/c++/", "/lib/gcc/", "/usr/include/"];
-    let anywhere =
-        toolchains.iter().chain(&["/jemalloc/", "/mimalloc/", "/tcmalloc/", "/gperftools/"]);
-    !["/rustc/", "/rust/deps/", "library/"].iter().any(|it| file.starts_with(it))
-        && !anywhere.into_iter().any(|it| file.contains(it))
+    // Some builds of GCC keep the debug information of its static libraries.
+    let gcc = ["/libgcc/", "/libstdc++-v3/", "/gcc/include/"];
+    let allocators = ["/jemalloc/", "/mimalloc/", "/tcmalloc/", "/gperftools/"];
+
+    !rust.iter().any(|it| file.starts_with(it))
+        && !toolchains.iter().chain(&gcc).chain(&allocators).any(|it| file.contains(it))
 }

@@ -14,6 +14,8 @@ use crate::symbols::{Elf, relocations};
 /// Prefixes of the sections that describe the build or its layout.
 const METADATA: [&str; 6] =
     [".note", ".eh_frame", ".gopclntab", ".data.rel.ro.gopclntab", ".tbss", ".gnu."];
+/// Since Go 1.27, type descriptors and function values are not in `.rodata`.
+const GO_CONSTANTS: [&str; 2] = [".go.type", ".go.func"];
 const SOURCE_SUFFIXES: [&str; 7] = [".c", ".cc", ".cpp", ".cxx", ".h", ".hh", ".hpp"];
 const STRING_BYTES_MAX: usize = 4_096;
 /// Imported symbols get synthetic addresses from here on.
@@ -34,7 +36,9 @@ impl Section<'_> {
     }
 
     pub(super) fn is_constant(&self) -> bool {
-        self.name.starts_with(".rodata") || self.name.starts_with(".data.rel.ro")
+        self.name.starts_with(".rodata")
+            || self.name.starts_with(".data.rel.ro")
+            || GO_CONSTANTS.contains(&self.name)
     }
 }
 
@@ -74,7 +78,8 @@ impl<'a> Memory<'a> {
             if !METADATA.iter().any(|it| name.starts_with(it)) {
                 let end = start.checked_add(section.size()).filter(|it| *it < IMPORTS)?;
                 // Go's build metadata is ignored too, but zero-sized variables point into it.
-                let bytes = if name.starts_with(".go.") { &[] } else { section.data().ok()? };
+                let is_go_metadata = name.starts_with(".go.") && !GO_CONSTANTS.contains(&name);
+                let bytes = if is_go_metadata { &[] } else { section.data().ok()? };
                 // Overlapping sections could otherwise exhaust our memory.
                 unread = unread.checked_sub(bytes.len() as u64)?;
                 memory.sections.push(Section {

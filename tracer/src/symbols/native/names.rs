@@ -63,7 +63,9 @@ impl Name {
         let (text, package) = simplify(full);
         let text = text.replace("(anonymous namespace)::", "").replace("[abi:cxx11]", "");
         let is_deferred = is_cpp && symbol.ends_with("_lock_t");
-        let dropped = full.strip_prefix("core::ptr::drop_in_place").and_then(|it| {
+        // Rust 1.100 has the first name for a type's destructor, and older compilers the second.
+        let glue = ["core::ptr::drop_glue", "core::ptr::drop_in_place"];
+        let dropped = glue.iter().find_map(|it| full.strip_prefix(it)).and_then(|it| {
             let name = it.trim_start_matches([':', '<']).split('<').next()?;
             sync_of(&format!("{name}::drop"))
         });
