@@ -255,6 +255,12 @@ fn names_are_plain() {
         assert_eq!((&*name.text, &*name.package, name.is_piece), (text, package, false));
     }
     assert!(Name::new(b"put.part.0").is_piece && Name::new(b"_Z3putv.cold").is_piece);
+
+    // The installed compiler shows only one of these names.
+    for glue in ["drop_glue", "drop_in_place"] {
+        let guard = format!("{glue}$LT$std..sync..poison..mutex..MutexGuard$LT$u64$GT$$GT$");
+        assert!(Name::new(legacy(&["core", "ptr", &guard]).as_bytes()).sync.is_some(), "{glue}");
+    }
 }
 
 #[test]
