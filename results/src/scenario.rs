@@ -10,6 +10,7 @@ mod case;
 mod choices;
 mod episode;
 mod fork;
+pub mod heuristics;
 mod maelstrom;
 mod overrides;
 mod stored;
@@ -33,6 +34,7 @@ pub use overrides::Overrides;
 
 pub use crate::toml_file::parse_toml;
 
+use self::heuristics::Changes;
 use crate::power_loss::DiskModel;
 use crate::script::{EventTrigger, Expectation, ScriptedFault, ScriptedOp};
 use crate::vacuity::MIN_OK_DEFAULT;
@@ -44,6 +46,9 @@ pub const NODES_MAX: u32 = 63;
 pub const CLIENTS_MAX: u32 = 10_000;
 /// The default start date of the virtual clock: 2023-11-14.
 const DATE_DEFAULT: Date = Date::from_days(19_675);
+
+/// The prefix that switches off a heuristic, a fault or a command template.
+pub const OFF: &str = "no-";
 
 /// The tables of a scenario file for which there is no flag of the same name.
 pub const TABLES: &[&str] = &["options", "fault", "op", "expect"];
@@ -252,7 +257,7 @@ scenario_keys! {
         /// The number of variants to run when the scenario is used as a regression test.
         variants: Option<u32>,
         /// Changes to the default heuristics, in order: `NAME` or `no-NAME`.
-        heuristics: Option<Vec<String>>,
+        heuristics: Option<Changes>,
         /// Arguments that are appended to the nodes' command.
         args: Option<Vec<String>>,
         /// The mean added latency of stdio messages, except those from and to clients.
@@ -357,8 +362,23 @@ impl Settings {
     }
 
     /// The value of `heuristics`; empty if it is not set.
-    pub fn heuristics(&self) -> &[String] {
-        self.heuristics.as_deref().unwrap_or_default()
+    pub fn heuristics(&self) -> Changes {
+        self.heuristics.unwrap_or_default()
+    }
+
+    /// Switches on heuristics or drawn settings, except those that are switched off.
+    pub fn suggest(&mut self, suggested: impl IntoIterator<Item: Into<heuristics::Change>>) {
+        let suggested = Changes::from_iter(suggested);
+        if !suggested.is_empty() {
+            self.heuristics.get_or_insert_default().suggest(suggested);
+        }
+    }
+
+    /// Returns the settings that are left to the seed, and no longer leaves them.
+    pub fn take_open(&mut self) -> heuristics::Open {
+        let open = self.heuristics().open();
+        self.heuristics.iter_mut().for_each(|it| it.close(open));
+        open
     }
 
     /// The wall-clock limit of the whole run. The default is generous, since the speed of virtual

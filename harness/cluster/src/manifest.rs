@@ -20,6 +20,7 @@ use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 
 use protocol::NodeId;
+use results::scenario::heuristics::Heuristics;
 use results::{CheckVerdict, Error, RunManifest, Span};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
@@ -71,6 +72,8 @@ pub struct Internal {
     /// The version of the schedule.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub schedule: Option<u32>,
+    /// The heuristics that were in effect.
+    pub heuristics: Heuristics,
     /// What `shrink` measured, if the scenario came from its file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub evidence: Option<results::script::FailureEvidence>,

@@ -4,6 +4,7 @@ use clap::Args;
 use cluster::system::maelstrom::NodeCommand;
 use protocol::launch::Disk;
 use results::power_loss::DiskModel;
+use results::scenario::heuristics::Change;
 use results::scenario::{
     ByzantineNodes, Draws, LatencyDist, Mode, Overrides, TimingKeys, Topology,
 };
@@ -195,7 +196,7 @@ pub struct ScenarioFlags {
     /// docs/internals/search.md#heuristics.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = "Faults")]
     #[arg(hide_short_help = true)]
-    heuristics: Option<Vec<String>>,
+    heuristics: Option<Vec<Change>>,
     /// Mean interval between fault injections [default: the system file's, else 1500ms; lockstep
     /// 300ms; ptrace 800ms].
     #[arg(long, help_heading = "Faults", hide_short_help = true)]
@@ -282,7 +283,7 @@ impl ScenarioFlags {
             availability: self.availability.then_some(true),
             byzantine: self.byzantine.clone(),
             gst: self.gst,
-            heuristics: self.heuristics.clone(),
+            heuristics: self.heuristics.as_ref().map(|all| all.iter().copied().collect()),
             options: self.option.iter().cloned().collect(),
             timing: TimingKeys {
                 election_timeout_ms_min: self.election_timeout_ms_min,

@@ -7,8 +7,8 @@ use anyhow::Context as _;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use cluster::host::machine;
-use cluster::nemesis::schedule::heuristics;
 use cluster::words::{plural, shown};
+use results::scenario::heuristics::{self, Change};
 use results::{Span, exit_code, write_atomically};
 use search::executor;
 use search::executor::frontend::usage;
@@ -48,7 +48,7 @@ pub struct Arguments {
     /// Also measure the guided search without each of these heuristics, or without each of `all`. One that is off by
     /// default is switched on instead.
     #[arg(long, value_name = "NAMES", value_delimiter = ',', help_heading = "Score")]
-    ablate: Vec<String>,
+    ablate: Vec<Change>,
     /// Measure with traces, without them, or both [default: as the list says].
     #[arg(long, value_enum, conflicts_with = "no_trace", help_heading = "Score")]
     traces: Option<Traces>,
@@ -131,11 +131,11 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
 }
 
 fn arms(arguments: &Arguments) -> Vec<Arm> {
-    let ablated = arguments.ablate.iter().flat_map(|name| match name.as_str() {
-        "all" => heuristics::names().collect(),
-        name => vec![name],
+    let ablated = arguments.ablate.iter().flat_map(|change| match *change {
+        Change::ALL => heuristics::each().collect(),
+        change => vec![change],
     });
-    let mut searches: Vec<(Choice, Option<&str>)> = Vec::new();
+    let mut searches: Vec<(Choice, Option<Change>)> = Vec::new();
     let plain = arguments.search.iter().map(|it| (*it, None));
     for search in plain.chain(ablated.map(|it| (Some(Search::Guided), Some(it)))) {
         searches.extend((!searches.contains(&search)).then_some(search));
@@ -146,7 +146,7 @@ fn arms(arguments: &Arguments) -> Vec<Arm> {
         Some(Traces::Off) => &[Some(false)],
         Some(Traces::Both) => &[Some(true), Some(false)],
     };
-    let arm = |traces, &(search, without): &(Choice, Option<&str>)| Arm {
+    let arm = |traces, &(search, without): &(Choice, Option<Change>)| Arm {
         search,
         change: without.map(toggled),
         traces,
@@ -155,9 +155,9 @@ fn arms(arguments: &Arguments) -> Vec<Arm> {
 }
 
 /// The change that reverses a heuristic's default in the guided search.
-fn toggled(name: &str) -> String {
-    let is_off = guide::switched_off().iter().any(|it| it == name);
-    format!("{}{name}", if is_off { "" } else { heuristics::OFF })
+fn toggled(on: Change) -> Change {
+    let is_off = guide::switched_off().iter().any(|it| on == it.into());
+    if is_off { on } else { on.reversed() }
 }
 
 /// The given seed, else the seed stored in `out`, else a fresh seed. The result is stored in `out`.

@@ -10,6 +10,7 @@ use serde::de::{DeserializeOwned, Error};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Value as Json, json};
 
+use super::heuristics::Changes;
 use super::{Fields, Fork, Settings, is_set};
 use crate::script::Expectation;
 
@@ -76,6 +77,9 @@ impl<'de> Deserialize<'de> for Settings {
         if let Some(forks) = settings.options.get_mut("@branch") {
             // `move_out_of_options` names the key if its value is invalid.
             *forks = Fork::read_stored(&*forks).map_or(forks.clone(), |it| json!(it));
+        }
+        if let Some(names) = settings.options.get_mut("@heuristics") {
+            *names = json!(Changes::read_stored(&*names).map_err(D::Error::custom)?);
         }
         move_out_of_options(&mut settings)?;
 

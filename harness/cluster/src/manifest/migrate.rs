@@ -25,6 +25,7 @@ const IS_SILENT: &str = " does not answer";
 /// Brings the harness's own fields, which are still JSON in `unknown`, into their current form.
 pub(super) fn migrate(manifest: &mut RunManifest) {
     let fields = &mut manifest.unknown;
+    fields.entry("heuristics").or_insert_with(|| json!(manifest.scenario.heuristics().resolved()));
     allow_uncaught(fields);
     add_service(fields);
 

@@ -319,14 +319,14 @@ pub fn unknown(name: &str, others: &[&'static str]) -> String {
 /// A name is unknown.
 pub fn select(names: &[String]) -> Result<Vec<&'static FaultKind>, String> {
     let all = all();
-    for name in names.iter().map(|it| it.strip_prefix(schedule::heuristics::OFF).unwrap_or(it)) {
+    for name in names.iter().map(|it| it.strip_prefix(results::scenario::OFF).unwrap_or(it)) {
         let known = name == "all" || name == "none" || all.iter().any(|kind| kind.is_called(name));
         if !known {
             return Err(unknown(name, &["all", "none"]));
         }
     }
 
-    let omitted = || names.iter().filter_map(|it| it.strip_prefix(schedule::heuristics::OFF));
+    let omitted = || names.iter().filter_map(|it| it.strip_prefix(results::scenario::OFF));
     let is_selected = |kind: &&FaultKind| {
         (are_all(names) || names.iter().any(|it| it == "all" || kind.is_called(it)))
             && !omitted().any(|it| it == "all" || kind.is_called(it))
@@ -342,7 +342,7 @@ pub fn select(names: &[String]) -> Result<Vec<&'static FaultKind>, String> {
 /// Whether these names leave the choice of faults to whitewater.
 pub fn are_all(names: &[String]) -> bool {
     !names.is_empty()
-        && names.iter().all(|it| it == "all" || it.starts_with(schedule::heuristics::OFF))
+        && names.iter().all(|it| it == "all" || it.starts_with(results::scenario::OFF))
 }
 
 #[cfg(test)]

@@ -11,9 +11,7 @@ pub mod confirmation;
 pub(crate) mod due;
 pub mod final_faults;
 pub mod follow_up;
-pub mod heuristics;
 pub mod moments;
-pub mod open;
 pub mod rolling_crashes;
 pub mod stage;
 pub mod swarm;
@@ -21,11 +19,11 @@ pub mod swarm;
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use results::scenario::heuristics::{Heuristic, Heuristics};
 use workloads::random::{Draw, Stream};
 
 use super::FaultKind;
 pub use super::schedule::due::{Due, DueMoment, Pace, Turn};
-use super::schedule::heuristics::{Heuristic, Heuristics};
 use super::schedule::moments::{Moment, consequences_of, ended_by, joined_at};
 use super::schedule::rolling_crashes::RollingCrashes;
 
@@ -334,8 +332,14 @@ mod tests {
         let kinds = super::super::select(&["membership".into()]).unwrap();
         let drawn = schedule(1, kinds.len(), pace(600), &moments);
         let schedule = super::schedule(1, kinds.len(), pace(600), &moments);
-        let due: Vec<Due> =
-            follow(schedule, 1, kinds, moments.clone(), Heuristics::default()).collect();
+        let due: Vec<Due> = follow(
+            schedule,
+            1,
+            kinds,
+            moments.clone(),
+            results::scenario::heuristics::Changes::default().resolved(),
+        )
+        .collect();
         let share = |due: &[Due]| {
             let waits: Vec<&str> =
                 due.iter().filter_map(|it| Some(it.moment?.moment.name)).collect();

@@ -26,7 +26,6 @@ mod workload;
 use std::time::Duration;
 
 use cluster::manifest::BreachKind::{self, Malformed};
-use cluster::nemesis::schedule::heuristics::Heuristic;
 use cluster::nemesis::schedule::moments::Seen;
 use cluster::system::model;
 use protocol::NodeId;
@@ -34,6 +33,7 @@ use protocol::any::AnyReply;
 use results::fault_group::Group;
 use results::fault_log::FaultEvidence;
 use results::scenario::Fork;
+use results::scenario::heuristics::Heuristic;
 use tracer::SiteWatch;
 use workloads::generator::Generators;
 

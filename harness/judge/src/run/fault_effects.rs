@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::nemesis::kinds::disk::DISK_STALL;
 use cluster::nemesis::kinds::stall;
-use cluster::nemesis::schedule::heuristics::Heuristic;
 use results::fault_log::FaultEvidence::Acted;
 use results::fault_log::SkipReason;
+use results::scenario::heuristics::{Heuristic, Heuristics};
 use results::script::ScriptedFault;
 use results::vacuity::count_faults;
 use results::{FaultCount, FaultEvent, FaultOp, Settings};
@@ -17,7 +17,11 @@ use results::{FaultCount, FaultEvent, FaultOp, Settings};
 use super::under_faults;
 
 /// The counts of the faults that must have had an effect.
-pub fn required(scenario: &Settings, faults: &[FaultEvent]) -> Vec<FaultCount> {
+pub fn required(
+    scenario: &Settings,
+    heuristics: Heuristics,
+    faults: &[FaultEvent],
+) -> Vec<FaultCount> {
     let scripted: BTreeSet<u64> = under_faults::scripted_ids(scenario).collect();
     // A rival (a fault drawn to overlap a random stall) need not take effect: the scenario did not
     // request it, and it may be the only fault of its group. The same holds for the faults of
@@ -27,7 +31,7 @@ pub fn required(scenario: &Settings, faults: &[FaultEvent]) -> Vec<FaultCount> {
     };
 
     // Nor need a disk stall that only prepares a kill.
-    let has_slow_syncs = scenario.heuristics().iter().any(|it| it == Heuristic::SlowSyncs.name())
+    let has_slow_syncs = heuristics.has(Heuristic::SlowSyncs)
         && !scenario.faults.iter().any(|it| DISK_STALL.is_called(it));
     let is_prelude = |it: &FaultEvent| {
         has_slow_syncs && it.fault == DISK_STALL.name && !scripted.contains(&it.id)
@@ -136,7 +140,7 @@ mod tests {
             let mut rival = FaultEvent::new(id.into(), 0, FaultOp::Inject, "transfer-leader");
             rival.trigger =
                 serde_json::json!({ "when": { "site": "f", "after": "1ms" }, "expired": true });
-            required(&scenario, &[rival]).len()
+            required(&scenario, Heuristics::default(), &[rival]).len()
         };
         assert_eq!([7, results::script::SCRIPT_IDS].map(required), [0, 1]);
     }

@@ -112,7 +112,8 @@ impl Records<'_> {
 
     fn vacuity(&self, tally: &Tally) -> Check {
         // The counts of operations and of effective faults come first. Histories share that rule.
-        let mut faults = fault_effects::required(&self.manifest.scenario, self.faults);
+        let heuristics = self.manifest.internal.heuristics;
+        let mut faults = fault_effects::required(&self.manifest.scenario, heuristics, self.faults);
         faults.retain(|fault| !self.had_nothing_to_affect(fault));
         let (ok, ok_invoked_after_first_effect) = (tally.ok, tally.ok_invoked_after_first_effect);
         let counts = Counts { ok, ok_invoked_after_first_effect, faults };

@@ -346,12 +346,7 @@ impl Night {
             runs: rate.runs,
             systems: failed.map(|(it, _)| &it.build).chain(older).cloned().collect(),
             is_searched: false,
-            heuristics: self
-                .setting
-                .cells
-                .get(cell)
-                .map(|it| it.heuristics.clone())
-                .unwrap_or_default(),
+            heuristics: self.setting.cells.get(cell).map_or_default(|it| it.heuristics),
             alarms: self.setting.alarms.clone(),
             cell,
             origin: run.origin.clone(),

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use results::scenario::heuristics::Changes;
 use serde::{Deserialize, Serialize};
 
 use super::finding::StoredFinding;
@@ -96,8 +97,8 @@ pub struct Sighting {
     /// Whether the counts include runs that a search steered, as those of an older soak may.
     pub is_searched: bool,
     /// The heuristics of the runs, on which the rate depends.
-    #[serde(default)]
-    pub heuristics: Vec<String>,
+    #[serde(default, deserialize_with = "Changes::read_stored")]
+    pub heuristics: Changes,
     /// The alarms that the runs looked for.
     #[serde(default)]
     pub alarms: BTreeSet<String>,

@@ -6,6 +6,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use results::scenario::heuristics::Changes;
+
 use super::finding::{Failure, StoredFinding};
 use super::known::{Known, KnownFailure, Refusal};
 use super::memory::Memory;
@@ -27,7 +29,7 @@ pub struct Setting {
 pub struct CellSetting {
     pub name: String,
     /// The heuristics of its runs, on which every rate depends.
-    pub heuristics: Vec<String>,
+    pub heuristics: Changes,
     /// The checks that its runs have made.
     pub checks: BTreeSet<String>,
 }

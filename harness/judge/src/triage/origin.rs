@@ -4,10 +4,10 @@
 //! (episodes), script a case of the Raft suite, or omit faults and commands. Triage keeps
 //! these with a failure, so that its run can be repeated on another build.
 
-use cluster::nemesis::schedule::heuristics::{Heuristic, OFF};
-use cluster::nemesis::schedule::open::Open;
 use cluster::system::api::{DENSE_LENGTH, DENSE_RATE};
 use results::Settings;
+use results::scenario::OFF;
+use results::scenario::heuristics::Heuristic;
 use results::scenario::{CaseRun, Episode, Fork};
 use serde::{Deserialize, Serialize};
 
@@ -52,13 +52,12 @@ pub enum RunKind {
 impl RunKind {
     fn apply(self, run: &mut Settings) {
         // A stage is the run's profile, so the seed draws no other.
-        Open::take(&mut run.heuristics);
-        let names = run.heuristics.get_or_insert_default();
+        run.take_open();
 
         match self {
-            RunKind::Recoveries => names.push(Heuristic::Recoveries.name().to_owned()),
+            RunKind::Recoveries => run.suggest([Heuristic::Recoveries]),
             RunKind::Rounds => {
-                names.push(Heuristic::OnlyRounds.name().to_owned());
+                run.suggest([Heuristic::OnlyRounds]);
                 (run.faults, run.rate) = (vec!["none".to_owned()], Some(DENSE_RATE));
             }
             RunKind::Dense => {

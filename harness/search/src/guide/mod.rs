@@ -10,9 +10,9 @@ mod kinds;
 pub mod ledger;
 mod stages;
 
-use cluster::nemesis::schedule::heuristics::OFF;
 pub use judge::triage::origin::Origin;
 use results::Settings;
+use results::scenario::heuristics::{Change, Changes, Heuristic, Heuristics};
 
 pub use self::cases::{Allowance, Earlier};
 pub use self::kinds::{Chooser, Lesson, Turn};
@@ -93,9 +93,9 @@ pub struct Request<'a> {
 pub struct SearchPlan {
     pub search: Search,
     /// The heuristics that the guided search omits.
-    pub heuristics_off: Vec<String>,
-    /// The heuristics with which each seed draws settings.
-    pub profile: Vec<String>,
+    pub heuristics_off: Heuristics,
+    /// The settings that each seed draws, and the heuristics that suit such runs.
+    pub profile: Changes,
     pub cases: OpenCases,
 }
 
@@ -136,30 +136,28 @@ impl SearchPlan {
     /// A scenario with the heuristics of the search. Its own `heuristics` take precedence.
     pub fn apply(&self, scenario: &Settings) -> Settings {
         let mut run = match self.search {
-            Search::Guided => guided(scenario, &self.heuristics_off),
+            Search::Guided => guided(scenario, self.heuristics_off),
             Search::Episodes | Search::Sequences | Search::Random => scenario.clone(),
         };
-        if !self.profile.is_empty() {
-            run.heuristics.get_or_insert_default().splice(..0, self.profile.iter().cloned());
-        }
+        run.suggest(self.profile.list());
         run
     }
 }
 
 /// The heuristics that the guided search disables, because they are not worth their CPU time.
 /// `bench/ablation.py` estimates the effect of each.
-pub fn switched_off() -> Vec<String> {
-    ["consequences", "lulls"].map(str::to_owned).into()
+pub fn switched_off() -> Heuristics {
+    Heuristics::from_iter([Heuristic::Consequences, Heuristic::Lulls])
 }
 
 /// Enables all heuristics except `off`. The scenario's own `heuristics` take precedence.
 ///
 /// The guided search takes no feedback from earlier runs: forking them at rare states found 26 of
 /// 30 hard seeded bugs at 23 CPU seconds each, against 27 at 19 without.
-pub fn guided(scenario: &Settings, off: &[String]) -> Settings {
-    let off = off.iter().map(|name| format!("{OFF}{name}"));
-    let changes = ["all".to_owned()].into_iter().chain(off).chain(scenario.heuristics().to_vec());
-    Settings { heuristics: Some(changes.collect()), ..scenario.clone() }
+pub fn guided(scenario: &Settings, off: Heuristics) -> Settings {
+    let mut run = scenario.clone();
+    run.suggest([Change::ALL].into_iter().chain(off.iter().map(|it| Change::from(it).reversed())));
+    run
 }
 
 /// Why a search may not change the runs of this scenario. Episodes and profiles move

@@ -15,7 +15,7 @@ use results::scenario::{Mode, Overrides};
 use results::{Error, PartialSettings, Settings, Span};
 use serde_json::{Value as Json, json};
 
-use super::{availability, gst, maelstrom, pace, workloads};
+use super::{availability, gst, maelstrom, profile, workloads};
 
 /// A source of defaults.
 struct Layer {
@@ -343,7 +343,7 @@ fn resolve_with(
     }
     resolution.adjust("`gst`", |run| gst.apply(run))?;
     if let Some(system) = &system {
-        resolution.adjust("the kind of system", |run| pace::add_heuristics(system, &given, run));
+        resolution.adjust("the kind of system", |run| profile::suggest(system, &given, run));
     }
     Ok(resolution)
 }

@@ -7,7 +7,6 @@
 use std::time::Duration;
 
 use cluster::nemesis::kinds::mitm;
-use cluster::nemesis::schedule::heuristics::Heuristic;
 use cluster::nemesis::schedule::moments::{self, Moment};
 use cluster::nemesis::{Assumption, FaultKind, Need};
 use cluster::net::Delivery;
@@ -19,6 +18,7 @@ use protocol::launch::{Disk, Timing};
 use protocol::lockstep::{FEATURE_FORGETFUL_DISK, FEATURE_LATE_SYNC};
 use results::Settings;
 use results::manifest::PeerDelivery;
+use results::scenario::heuristics::Heuristic;
 
 use super::{Prepared, faults, maelstrom};
 

@@ -6,7 +6,6 @@
 
 use std::time::Duration;
 
-use cluster::nemesis::schedule::heuristics::Heuristics;
 use cluster::system::{Backend, System};
 use protocol::NodeId;
 use protocol::any::AnyRequest;
@@ -53,17 +52,6 @@ pub fn traced_defaults(given: &PartialSettings) -> PartialSettings {
         recovery_limit: Some(Span(Duration::from_mins(2))),
         ..PartialSettings::default()
     }
-}
-
-/// The heuristics of a run. With faults, the backend `traced-stdio` also enables those of the
-/// guided search.
-pub fn heuristics(scenario: &Settings, system: &System) -> Result<Heuristics, UsageError> {
-    let mut changes = scenario.heuristics().to_vec();
-    let has_faults = !scenario.fault.is_empty() || scenario.faults.iter().any(|it| it != "none");
-    if has_faults && system.backend(scenario.mode) == Backend::TracedStdio {
-        changes.splice(..0, ["aim", "follow-ups", "lulls"].map(str::to_owned));
-    }
-    Heuristics::parse(&changes).map_err(UsageError)
 }
 
 /// The value of `Plan::backoff`. With `min_ok_fraction`, clients do not retry, because a retry

@@ -23,7 +23,6 @@ mod links;
 mod maelstrom;
 mod notes;
 mod open_cases;
-mod pace;
 pub mod page;
 mod plan;
 mod prepared;

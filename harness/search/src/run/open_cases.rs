@@ -6,12 +6,11 @@
 use std::collections::BTreeMap;
 
 use checker::families::{Failures, raft};
-use cluster::nemesis::schedule::heuristics::Heuristic;
-use cluster::nemesis::schedule::open::Open;
 use cluster::nemesis::{self, FaultKind};
 use cluster::system::Backend;
 use results::Settings;
 use results::scenario::CaseRun;
+use results::scenario::heuristics::{Drawn, Heuristic, Open};
 
 use super::profile::{fixes_size, is_scripted};
 use super::situation::ATTEMPTS;
@@ -63,7 +62,10 @@ impl Prepared {
         require(self.heuristics.has(Heuristic::Situations), "the heuristic `situations` is off")?;
         require(!relies_on_schedule, "the scenario prescribes its faults or its availability")?;
         require(nemesis::are_all(&scenario.faults), "`faults` is not `all`")?;
-        require(!Open::fixed_by(given).pace, "`fault_interval` or `fault_duration` is set")?;
+        require(
+            !Open::fixed_by(given).has(Drawn::Pace),
+            "`fault_interval` or `fault_duration` is set",
+        )?;
         require(has_followers, "needs a cluster of at least three nodes")?;
         require(self.knows_leader(), "needs state lines, the trace event `leader`, or `status`")
     }

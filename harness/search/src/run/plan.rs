@@ -9,13 +9,13 @@ use cluster::nemesis::kinds::stall;
 use cluster::nemesis::kinds::upgrade;
 use cluster::nemesis::schedule::Pace;
 use cluster::nemesis::schedule::final_faults;
-use cluster::nemesis::schedule::heuristics::Heuristic;
 use cluster::net::AddedLatency;
 use engine::coordinator::{
     ActionPlan, ClientPlan, ExitPlan, ExitRule, FaultPlan, Plan, RecoveryPlan, Schedule, Selection,
     SqlPlan,
 };
 use protocol::NodeId;
+use results::scenario::heuristics::{Heuristic, Heuristics};
 use workloads::generator::Generators;
 
 use super::faults::clock_errors_max;
@@ -37,7 +37,7 @@ impl Prepared {
             timing: self.timing(),
             is_deterministic: self.backend().capabilities().virtual_time,
             start_limit: scenario.start_limit.0,
-            starts_early: self.heuristics.has(Heuristic::EarlyStart) && self.needs_no_setup(),
+            starts_early: faults.heuristics.has(Heuristic::EarlyStart),
             latency: AddedLatency::of(scenario, seed),
             probe: scenario.topology.and_then(|it| maelstrom::topology_request(it, &clients.nodes)),
             workload,
@@ -54,19 +54,28 @@ impl Prepared {
         }
     }
 
+    /// The scenario's heuristics, without those that cannot apply to this run. The manifest stores them.
+    pub(super) fn heuristics_in_effect(&self, seed: u64) -> Heuristics {
+        let schedule =
+            Schedule::choose(self.availability(seed), &self.built.system, &self.scenario);
+        let loses_power = self.backend().capabilities().intercepts_syscalls
+            && self.promises_power_loss(seed)
+            && self.disk(seed) == protocol::launch::Disk::ForgetUnsynced;
+
+        let applies = |heuristic: &Heuristic| match heuristic {
+            Heuristic::Rush => !matches!(schedule, Schedule::Episodes(_)),
+            Heuristic::SlowSyncs => loses_power,
+            Heuristic::EarlyStart => self.needs_no_setup(),
+            _ => true,
+        };
+        self.heuristics.iter().filter(applies).collect()
+    }
+
     fn fault_plan(&self, seed: u64, nodes: &[NodeId]) -> FaultPlan {
         let (scenario, system) = (&self.scenario, &self.built.system);
         let (can, members) = (self.backend().capabilities(), self.byzantine(seed).members(nodes));
         let schedule = Schedule::choose(self.availability(seed), system, scenario);
-        let heuristics = match schedule {
-            Schedule::Episodes(_) => self.heuristics.without(Heuristic::Rush),
-            _ => self.heuristics,
-        };
-        let loses_power = can.intercepts_syscalls
-            && self.promises_power_loss(seed)
-            && self.disk(seed) == protocol::launch::Disk::ForgetUnsynced;
-        let heuristics =
-            if loses_power { heuristics } else { heuristics.without(Heuristic::SlowSyncs) };
+        let heuristics = self.heuristics_in_effect(seed);
         let keeps_roles = scenario.keep_roles == Some(true);
         let hooked_upgrade = system.upgrade.clone().filter(|_| self.client_offers("upgrade"));
 

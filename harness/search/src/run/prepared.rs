@@ -4,11 +4,11 @@
 //! of this folder, and the sibling modules add methods to it.
 
 use cluster::host::command::Watch;
-use cluster::nemesis::schedule::heuristics::Heuristics;
 use cluster::system::test_commands::TestCommands;
 use cluster::system::{self, Backend, Options, System};
 use results::Settings;
 use results::scenario::Mode;
+use results::scenario::heuristics::Heuristics;
 use results::script::ScriptedOp;
 use workloads::Operation;
 
@@ -17,7 +17,7 @@ use super::built::{Built, check_mode};
 use super::faults::{self, Faults};
 use super::links::Links;
 use super::workloads::Workloads;
-use super::{Hooks, SetupError, UsageError, maelstrom, service_names};
+use super::{Hooks, SetupError, UsageError, maelstrom, profile, service_names};
 
 /// A scenario whose names are validated, and whose system is built.
 pub struct Prepared {
@@ -26,7 +26,7 @@ pub struct Prepared {
     pub(super) workloads: Workloads,
     pub(super) operations: Vec<(ScriptedOp, Operation)>,
     pub(super) faults: Faults,
-    pub heuristics: Heuristics,
+    pub(super) heuristics: Heuristics,
     pub hooks: Hooks,
     pub(super) links: Links,
     /// The host of the run that is replayed, as far as it can be restored.
@@ -75,7 +75,7 @@ impl Prepared {
         let prepared = Prepared {
             operations: faults::operations(&scenario, workloads.has_own())?,
             faults: faults::choose(&scenario, &built.system, built.describe.as_ref())?,
-            heuristics: maelstrom::heuristics(&scenario, &built.system)?,
+            heuristics: profile::heuristics(&scenario, &built.system),
             scenario,
             built,
             workloads,

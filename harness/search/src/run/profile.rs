@@ -1,21 +1,21 @@
 //! Draws a seed's *profile*: the number of nodes, the start, the timing and kinds of faults, the rate
 //! and the length of its run.
 //!
-//! Different bugs need different settings, so one fixed choice would miss some. [`Open`] says which
-//! of them are unset. [`draw`] chooses those, and the run records the result.
+//! Different bugs need different settings, so one fixed choice would miss some. [`suggest`] and a
+//! search say which of them are [`Open`]. [`draw`] chooses those, and the run records the result.
 
 use std::time::Duration;
 
-use cluster::nemesis::schedule::heuristics::{Heuristic, Heuristics};
-use cluster::nemesis::schedule::open::Open;
+use cluster::nemesis::schedule::final_faults::REREAD_KIND;
 use cluster::nemesis::{self, FaultKind};
-use cluster::system::{self, Backend};
+use cluster::system::{self, Backend, System};
 use results::scenario::Mode;
+use results::scenario::heuristics::{Change, Changes, Drawn, Heuristic, Heuristics, Named, Open};
 use results::{PartialSettings, Settings, Span};
 use workloads::random::{Draw, Stream};
 
 use super::Prepared;
-use super::pace::ROOMY;
+use super::availability::has_quiet_times;
 
 /// The position of each setting in the random stream. Another number changes what each seed does.
 const SIZE_DRAW: u64 = 26;
@@ -30,6 +30,8 @@ const OPENING_FAULT_SHARE: f64 = 0.3;
 const EARLY_START_SHARE: f64 = 0.15;
 const TRICKLE_SHARE: f64 = 0.2;
 
+/// A run of this length holds long faults without an extension.
+const ROOMY: Duration = Duration::from_mins(1);
 /// The share of seeds with long faults.
 const LONG_SHARE: f64 = 0.5;
 /// The mean durations of long faults in seconds. A fault lasts up to 1.75 times the mean. Real time
@@ -67,9 +69,11 @@ const RECOVERY_GROUPS: [&str; 3] = ["kill", "restart", "action"];
 /// A scenario file under these flags. The seed does not draw a setting that a flag fixes.
 pub fn overlaid(mut file: PartialSettings, flags: PartialSettings) -> PartialSettings {
     let fixed = Open::fixed_by(&flags.keys());
-    fixed.remove_from(&mut file.heuristics);
-    if let Some(names) = file.heuristics.as_mut().filter(|_| fixed.load) {
-        names.retain(|name| name != Heuristic::Trickle.name());
+    if let Some(changes) = &mut file.heuristics {
+        changes.close(fixed);
+        if fixed.has(Drawn::Load) {
+            changes.forget(Heuristic::Trickle);
+        }
     }
     file.overlaid_by(flags)
 }
@@ -87,31 +91,96 @@ pub fn is_scripted(scenario: &Settings) -> bool {
 
 /// Whether these keys of the user fix the number of nodes. A workload may name particular ones.
 pub(super) fn fixes_size(given: &[&str]) -> bool {
-    Open::fixed_by(given).size || given.contains(&"workload")
+    Open::fixed_by(given).has(Drawn::Size) || given.contains(&"workload")
+}
+
+/// Suggests the heuristics that suit the system, and the settings that its seeds may draw. `given`
+/// holds the settings of the user and the system file.
+pub(super) fn suggest(system: &System, given: &PartialSettings, run: &mut Settings) {
+    // A scenario with a seed or a script describes one particular run.
+    let is_random =
+        given.seed.is_none() && run.fault.is_empty() && run.op.is_empty() && run.branch.is_empty();
+    let has_own_schedule = has_quiet_times(run, system) || run.upgrade_to.is_some();
+    if !is_random
+        || has_own_schedule
+        || !nemesis::are_requested(run)
+        || given.fault_interval.is_some()
+    {
+        return;
+    }
+
+    let is_open = given.fault_duration.is_none();
+    let is_maelstrom =
+        system.backend(run.mode) == Backend::TracedStdio && system.is_opaque_maelstrom();
+    run.suggest((!is_maelstrom).then_some(Drawn::Start));
+    if is_maelstrom {
+        run.suggest(is_open.then_some(Heuristic::LongOutage));
+        let has_registers = workloads::catalogue::named(&run.workload)
+            .is_some_and(|it| it.description.model == "cas-register");
+        let may_partition = nemesis::select(&run.faults)
+            .is_ok_and(|all| all.iter().any(|it| it.name == REREAD_KIND));
+        if has_registers && may_partition && run.nodes > 2 && given.time_limit.is_none() {
+            run.time_limit.0 += run.time_limit.0 / 2;
+            run.suggest([Heuristic::Reread]);
+        }
+    } else if system.is_opaque_product() {
+        run.suggest([Heuristic::Recover]);
+        // The default faults suit election timeouts of some 100 ms, but many products suspect a peer
+        // only after 5 to 30 s. Without `timing`, the seeds try both.
+        let nodes = system.nodes(run.nodes);
+        let has_peers = nodes.len() - system.spared(&nodes) > 1;
+        let has_time = given.time_limit.is_none_or(|it| it.0 >= ROOMY);
+        if system.timing.is_none() && is_open && has_peers && has_time {
+            run.suggest([Drawn::LongFaults]);
+            run.suggest(given.rate.is_none().then_some(Drawn::LightLoad));
+            run.suggest(given.recovery_limit.is_none().then_some(Drawn::LongRecovery));
+            let may_be_long = run.heuristics().open().has(Drawn::LongFaults);
+            run.suggest((may_be_long && given.faults.is_none()).then_some(Heuristic::PlainFaults));
+        }
+    } else if run.mode == Mode::Lockstep && given.rate.is_none() {
+        run.suggest([Drawn::Load]);
+    }
+
+    let has_disks = system.backend(run.mode).is_traced();
+    let syncs = has_disks && system.promises.may_survive_power_loss();
+    run.suggest(syncs.then_some(Heuristic::SlowSyncs));
+}
+
+/// The heuristics of a scenario. With faults, the backend `traced-stdio` also gets those of the
+/// guided search.
+pub(super) fn heuristics(scenario: &Settings, system: &System) -> Heuristics {
+    let mut changes = scenario.heuristics();
+    let has_faults = !scenario.fault.is_empty() || scenario.faults.iter().any(|it| it != "none");
+    if has_faults && system.backend(scenario.mode) == Backend::TracedStdio {
+        changes.suggest(Changes::from_iter([
+            Heuristic::Aim,
+            Heuristic::FollowUps,
+            Heuristic::Lulls,
+        ]));
+    }
+    changes.resolved()
 }
 
 impl Prepared {
     /// The heuristics of a search, with the settings that it may draw. `given` has the keys that
     /// the user set. Only the runs of an unmodified server vary in more than their size.
-    pub(crate) fn open_profile(&self, given: &[&str], is_guided: bool) -> Vec<String> {
+    pub(crate) fn open_profile(&self, given: &[&str], is_guided: bool) -> Changes {
         let system = &self.built.system;
         let files = [&system.defaults, &system.search_defaults].into_iter().flatten();
         let of_file = files.filter(|_| !self.is_built_in()).flat_map(|it| it.keys());
         let fixed = Open::fixed_by(&Vec::from_iter(of_file.chain(given.iter().copied())));
 
         let is_product = self.backend() == Backend::TracedLockstep && !is_guided;
-        let open = Open {
-            size: !system.sizes.is_empty() && !fixes_size(given),
-            pace: is_product && !fixed.pace,
-            rate: is_product && !fixed.rate,
-            length: is_product && !fixed.length,
-            faults: is_product && !fixed.faults,
-            ..Open::default()
-        };
+        let open = Open::of(|drawn| match drawn {
+            Drawn::Size => !system.sizes.is_empty() && !fixes_size(given),
+            Drawn::Pace | Drawn::Rate | Drawn::Length | Drawn::Faults => {
+                is_product && !fixed.has(drawn)
+            }
+            _ => false,
+        });
 
-        let tactics = [Heuristic::CalmActions, Heuristic::BackOff].map(Heuristic::name);
-        let tactics = tactics.into_iter().filter(|_| is_product);
-        open.names().into_iter().chain(tactics).map(str::to_owned).collect()
+        let tactics = [Heuristic::CalmActions, Heuristic::BackOff].map(Change::from);
+        open.iter().map(Change::from).chain(tactics.into_iter().filter(|_| is_product)).collect()
     }
 
     pub(super) fn is_built_in(&self) -> bool {
@@ -122,47 +191,48 @@ impl Prepared {
 /// The settings of this seed, if the scenario leaves any open. `sizes` are those of the system file.
 pub(super) fn draw(scenario: &Settings, sizes: &[u32], seed: u64) -> Option<Settings> {
     let mut run = scenario.clone();
-    let open = Open::take(&mut run.heuristics);
-    if run.heuristics == scenario.heuristics {
+    let open = run.take_open();
+    if open.is_empty() {
         return None;
     }
 
     let mut added = Vec::new();
-    let has_long_faults = open.long_faults && lengthen_faults(&mut run, open, seed);
-    added.extend((has_long_faults && open.plain_faults).then_some(Heuristic::PlainFaults));
+    let has_long_faults = open.has(Drawn::LongFaults) && lengthen_faults(&mut run, open, seed);
+    let wants_plain = scenario.heuristics().resolved().has(Heuristic::PlainFaults);
+    added.extend((has_long_faults && wants_plain).then_some(Heuristic::PlainFaults));
 
     if run.episode.is_none() && run.fault.is_empty() && run.op.is_empty() {
         // One draw decides on both kinds of start, so an early start implies an opening fault.
-        let chance = |of: Heuristic, share| Stream::new(seed, of.name()).at(0).chance(share);
-        let starts = |share| open.start && chance(Heuristic::DrawnStart, share);
+        let chance = |of: Drawn, share| Stream::new(seed, of.name()).at(0).chance(share);
+        let starts = |share| open.has(Drawn::Start) && chance(Drawn::Start, share);
         added.extend(starts(OPENING_FAULT_SHARE).then_some(Heuristic::OpeningFault));
         added.extend(starts(EARLY_START_SHARE).then_some(Heuristic::EarlyStart));
-        let trickles = open.load && chance(Heuristic::DrawnLoad, TRICKLE_SHARE);
+        let trickles = open.has(Drawn::Load) && chance(Drawn::Load, TRICKLE_SHARE);
         added.extend(trickles.then_some(Heuristic::Trickle));
     }
 
     if run.mode == Mode::Lockstep {
         let stream = Stream::new(seed, "profile");
-        if open.size {
+        if open.has(Drawn::Size) {
             // The faults that a user has selected may need peers.
             let fits = |size: &&u32| **size > 2 || nemesis::are_all(&run.faults);
             let sizes = Vec::from_iter(sizes.iter().filter(fits));
             run.nodes = stream.at(SIZE_DRAW).pick(&sizes).map_or(run.nodes, |it| **it);
         }
 
-        if run.episode.is_some() && open.length {
+        if run.episode.is_some() && open.has(Drawn::Length) {
             run.time_limit.0 = run.time_limit.0.saturating_mul(EPISODES_LENGTH_FACTOR);
         } else if run.episode.is_none() && !has_long_faults {
             added.extend(scale(&mut run, open, &stream));
         }
-        let is_local = run.nodes == 1 && (open.size || added.contains(&Heuristic::NarrowFaults));
+        let is_local =
+            run.nodes == 1 && (open.has(Drawn::Size) || added.contains(&Heuristic::NarrowFaults));
         added.extend(is_local.then_some(Heuristic::LocalFaults));
     }
 
-    // The user's changes come last, so they can switch these off.
-    let added = added.iter().map(|it| it.name().to_owned());
-    let names = Vec::from_iter(added.chain(run.heuristics().to_vec()));
-    Some(Settings { heuristics: Some(names).filter(|it| !it.is_empty()), ..run })
+    run.suggest(added);
+    run.heuristics.take_if(|it| it.is_empty());
+    Some(run)
 }
 
 /// Gives some seeds long faults, and returns whether this is one.
@@ -181,10 +251,10 @@ fn lengthen_faults(run: &mut Settings, open: Open, seed: u64) -> bool {
     run.fault_duration = Span(mean.min(Duration::from_secs(run.time_limit.0.as_secs() * 2 / 5)));
     run.fault_interval = Span(run.fault_duration.0 / 4);
 
-    if open.light_load {
+    if open.has(Drawn::LightLoad) {
         run.rate = system::spread_rate(run.rate, usual_length, run.time_limit);
     }
-    if open.long_recovery {
+    if open.has(Drawn::LongRecovery) {
         allow_state_transfer(run);
     }
     true
@@ -202,7 +272,7 @@ fn scale(run: &mut Settings, open: Open, stream: &Stream) -> Vec<Heuristic> {
         |span: Span, by| Span(Duration::from_millis((span.0 / 8 * by).as_millis().max(1) as u64));
     let mut added = Vec::new();
 
-    if open.pace {
+    if open.has(Drawn::Pace) {
         let draw = &mut stream.at(PACE_DRAW);
         run.fault_interval = scaled(run.fault_interval, eighths(&INTERVALS, draw));
         run.fault_duration = scaled(run.fault_duration, eighths(&DURATIONS, draw));
@@ -213,19 +283,19 @@ fn scale(run: &mut Settings, open: Open, stream: &Stream) -> Vec<Heuristic> {
         }
     }
 
-    if open.length {
+    if open.has(Drawn::Length) {
         let least = run.fault_interval.0.max(run.fault_duration.0).saturating_mul(FAULTS_MIN);
         let drawn = scaled(run.time_limit, eighths(&LENGTHS, &mut stream.at(LENGTH_DRAW)));
         run.time_limit = drawn.max(Span(least)).min(run.time_limit);
     }
 
-    if let Some(rate) = run.rate.filter(|_| open.rate) {
+    if let Some(rate) = run.rate.filter(|_| open.has(Drawn::Rate)) {
         let least = MIN_OK_MARGIN * run.min_ok as f64 / run.time_limit.0.as_secs_f64();
         let drawn = rate * f64::from(eighths(&RATES, &mut stream.at(RATE_DRAW))) / 8.0;
         run.rate = Some(drawn.max(least.ceil().min(rate * 2.0)));
     }
 
-    let is_narrow = open.faults && stream.at(FAULTS_DRAW).chance(NARROW_SHARE);
+    let is_narrow = open.has(Drawn::Faults) && stream.at(FAULTS_DRAW).chance(NARROW_SHARE);
     added.extend(is_narrow.then_some(Heuristic::NarrowFaults));
     added
 }
@@ -265,58 +335,58 @@ pub fn narrow(kinds: &mut Vec<&'static FaultKind>, heuristics: Heuristics, seed:
 mod tests {
     use std::collections::BTreeSet;
 
-    use cluster::nemesis::schedule::heuristics::Heuristic::*;
-
     use super::*;
 
-    fn drawn(markers: &[Heuristic], change: fn(&mut Settings)) -> Vec<Settings> {
-        let names = Vec::from_iter(markers.iter().map(|it| it.name().to_owned()));
+    fn drawn(open: Drawn, change: fn(&mut Settings)) -> Vec<Settings> {
         let mut run = Settings::of_mode(Mode::Lockstep);
-        run.heuristics = Some(names);
+        run.suggest([open]);
         change(&mut run);
         (0..200).map(|seed| draw(&run, &[1, 3, 5], seed).unwrap()).collect()
     }
 
     #[test]
-    fn each_marker_draws_only_its_own_setting_and_is_then_gone() {
+    fn a_seed_draws_only_the_open_setting_which_is_then_closed() {
         let settings: [fn(&Settings) -> String; 5] = [
             |it| format!("{}", it.nodes),
             |it| format!("{:?}", (it.fault_interval, it.fault_duration)),
             |it| format!("{:?}", it.rate),
             |it| format!("{:?}", it.time_limit),
-            |it| format!("{}", it.heuristics().contains(&"narrow-faults".to_owned())),
+            |it| format!("{}", it.heuristics().resolved().has(Heuristic::NarrowFaults)),
         ];
-        for (at, marker) in
-            [DrawnSize, DrawnPace, DrawnRate, DrawnLength, DrawnFaults].iter().enumerate()
+        for (at, open) in
+            [Drawn::Size, Drawn::Pace, Drawn::Rate, Drawn::Length, Drawn::Faults].iter().enumerate()
         {
-            let runs = drawn(&[*marker], |_| {});
+            let runs = drawn(*open, |_| {});
             let varies = settings.map(|of| BTreeSet::from_iter(runs.iter().map(of)).len() > 1);
-            assert_eq!(varies, std::array::from_fn(|it| it == at), "{marker:?}");
-            assert!(runs.iter().flat_map(Settings::heuristics).all(|it| it != marker.name()));
+            assert_eq!(varies, std::array::from_fn(|it| it == at), "{open:?}");
+            assert!(runs.iter().all(|it| it.heuristics().open().is_empty()));
         }
     }
 
     #[test]
     fn a_flag_fixes_a_setting_that_the_file_leaves_to_the_seed() {
-        let heuristics = Some(vec!["drawn-size".to_owned(), "drawn-rate".to_owned()]);
+        let heuristics = Some(Changes::from_iter([Drawn::Size, Drawn::Rate]));
         let file = PartialSettings { heuristics, ..PartialSettings::default() };
         let flags = PartialSettings { nodes: Some(3), ..PartialSettings::default() };
-        assert_eq!(overlaid(file, flags).heuristics.unwrap(), ["drawn-rate"]);
+        assert_eq!(overlaid(file, flags).heuristics.unwrap(), Changes::from_iter([Drawn::Rate]));
     }
 
     #[test]
     fn one_node_gets_local_faults_and_is_not_drawn_with_selected_ones() {
-        for run in drawn(&[DrawnSize], |_| {}) {
-            assert_eq!(run.nodes == 1, run.heuristics() == ["local-faults"]);
+        for run in drawn(Drawn::Size, |_| {}) {
+            assert_eq!(
+                run.nodes == 1,
+                run.heuristics() == Changes::from_iter([Heuristic::LocalFaults])
+            );
         }
-        let runs = drawn(&[DrawnSize], |it| it.faults = vec!["partition".into()]);
+        let runs = drawn(Drawn::Size, |it| it.faults = vec!["partition".into()]);
         assert_eq!(BTreeSet::from_iter(runs.iter().map(|it| it.nodes)), [3, 5].into());
     }
 
     #[test]
     fn a_narrow_run_keeps_one_or_two_groups() {
         let all = ["kill-one", "kill-all", "partition-one", "pause-one", "clock-jump"];
-        let heuristics = Heuristics::parse(&["narrow-faults".into()]).unwrap();
+        let heuristics = Heuristics::from_iter([Heuristic::NarrowFaults]);
         let groups = |seed| {
             let mut kinds = Vec::from_iter(all.into_iter().filter_map(nemesis::by_name));
             narrow(&mut kinds, heuristics, seed);
@@ -400,6 +470,6 @@ mod tests {
         let text =
             format!("system = {path:?}\nmode = 'lockstep'\nnodes = 2\nworkload = 'unique-ids'");
         let scenario = crate::run::resolve(toml::from_str(&text).unwrap()).unwrap();
-        assert_eq!(scenario.heuristics().join(","), "long-outage");
+        assert_eq!(scenario.heuristics(), Changes::from_iter([Heuristic::LongOutage]));
     }
 }

@@ -229,6 +229,7 @@ impl Prepared {
         }
 
         manifest.internal.allow_uncaught.clone_from(&self.built.system.allow_uncaught);
+        manifest.internal.heuristics = self.heuristics_in_effect(seed);
         manifest.internal.catalogues = self.catalogues();
         manifest.internal.untested_parts = self.untested_parts();
         manifest.internal.untested_parts.extend(self.untested_power_loss(seed));

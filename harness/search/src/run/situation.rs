@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use checker::families::raft;
 use cluster::nemesis;
-use cluster::nemesis::schedule::heuristics::Heuristic;
-use cluster::nemesis::schedule::open::Open;
 use cluster::system::model;
 use cluster::system::options::{Draws, Values};
 use protocol::NodeId;
 use protocol::describe::NodeOption;
+use results::scenario::heuristics::{Drawn, Heuristic};
 use results::script::ScriptedFault;
 use results::{Settings, Span};
 use serde_json::json;
@@ -147,8 +146,7 @@ impl Prepared {
     pub fn staged(&self, case: &Case, script: Script, base: Settings) -> Settings {
         let mut run = script.finish(base);
         if case.needs.contains(&Need::EarlyStart) {
-            let name = Heuristic::EarlyStart.name().to_owned();
-            run.heuristics.get_or_insert_default().insert(0, name);
+            run.suggest([Heuristic::EarlyStart]);
         }
 
         let interval = case.snapshot_interval();
@@ -224,7 +222,7 @@ impl Prepared {
             options: self.fixed_options(),
             ..self.scenario.clone()
         };
-        if Open::take(&mut base.heuristics).long_recovery {
+        if base.take_open().has(Drawn::LongRecovery) {
             profile::allow_state_transfer(&mut base);
         }
 

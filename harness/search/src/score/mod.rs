@@ -17,6 +17,7 @@ use std::time::Duration;
 use anyhow::{Context as _, anyhow};
 use cluster::words::{plural, shown};
 use results::manifest::file_digest;
+use results::scenario::heuristics::Change;
 use results::{Settings, exit_code};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
@@ -41,8 +42,8 @@ pub const DEFAULT: &str = "default";
 pub struct Arm {
     /// `None` is the search that a soak of the bug's scenario would use.
     pub search: Option<Search>,
-    /// A change to the heuristics: `NAME` or `no-NAME`.
-    pub change: Option<String>,
+    /// A change to the heuristics.
+    pub change: Option<Change>,
     /// Whether to record traces; `None` keeps the scenario's setting.
     pub traces: Option<bool>,
 }
@@ -59,8 +60,8 @@ impl Arm {
     fn scenario(&self, bug: &Bug) -> Settings {
         let mut scenario = bug.scenario.clone();
         scenario.trace = self.traces.unwrap_or(scenario.trace);
-        if let Some(change) = &self.change {
-            scenario.heuristics.get_or_insert_default().push(change.clone());
+        if let Some(change) = self.change {
+            scenario.heuristics.get_or_insert_default().apply(change);
         }
         scenario
     }

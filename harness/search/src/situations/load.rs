@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use cluster::nemesis::kinds::disk::{DISK_STALL, SYNC_ERROR, WRITE_ERROR};
 use cluster::nemesis::schedule::availability::{OP_TIMEOUT_MIN, Terms};
-use cluster::nemesis::schedule::heuristics::Heuristic;
 use cluster::nemesis::schedule::stage::STAGE;
 use protocol::NodeId;
+use results::scenario::heuristics::Heuristic;
 use results::script::{Roles, ScriptedFault, ScriptedOp};
 use results::{Settings, Span};
 use serde_json::{Value as Json, json};
@@ -215,7 +215,7 @@ pub(crate) fn deposed_leader(load: &mut Load, resets: bool) {
     load.only_observe(12);
 
     // Clients then read at the old leader after each of the first writes of the new one.
-    load.run.heuristics.get_or_insert_default().insert(0, Heuristic::Aim.name().to_owned());
+    load.run.suggest([Heuristic::Aim]);
 
     // The leader resumes before the partition heals, so it finds only the clients' requests.
     let (start, all) = (load.start, load.length + load.rest);

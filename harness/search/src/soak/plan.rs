@@ -8,10 +8,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use cluster::host::release::SCHEDULE;
-use cluster::nemesis::schedule::heuristics::{Heuristic, OFF};
 use judge::triage::known::PlannedBug;
 use judge::triage::night::{CellSetting, Setting};
 use results::scenario::Mode;
+use results::scenario::heuristics::{Change, Changes, Drawn, Heuristics};
 use results::spelling;
 use results::{Error, PartialSettings, Settings, Span, write_atomically};
 use serde::{Deserialize, Serialize};
@@ -66,9 +66,9 @@ pub struct Plan {
     /// The cells that cover sequences.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sequences: Vec<usize>,
-    /// By cell: the heuristics with which each seed draws settings.
+    /// By cell: see [`SearchPlan::profile`].
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub profiles: BTreeMap<usize, Vec<String>>,
+    pub profiles: BTreeMap<usize, Changes>,
     /// By cell: the cases of the Raft suite that some of its runs vary.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub situations: BTreeMap<usize, Vec<String>>,
@@ -79,8 +79,8 @@ pub struct Plan {
     pub cases_left_out: BTreeMap<usize, BTreeMap<String, String>>,
     /// The heuristics that the guided search omits. They are recorded so that failed seeds keep their
     /// fault schedules if the default changes.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub heuristics_off: Vec<String>,
+    #[serde(default, skip_serializing_if = "Heuristics::is_empty")]
+    pub heuristics_off: Heuristics,
     /// The open bugs that the system files list for the tested versions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub known_bugs: Vec<PlannedBug>,
@@ -254,9 +254,10 @@ pub fn cells(
             };
             let limit = scenario.time_limit.0.min(fitting.max(least));
             // Long faults would extend the run again.
-            let long = Heuristic::LongFaults.name();
-            if limit < scenario.time_limit.0 && scenario.heuristics().iter().any(|it| it == long) {
-                scenario.heuristics.get_or_insert_default().push(format!("{OFF}{long}"));
+            let is_long = scenario.heuristics().open().has(Drawn::LongFaults);
+            if limit < scenario.time_limit.0 && is_long {
+                let off = Change::from(Drawn::LongFaults).reversed();
+                scenario.heuristics.get_or_insert_default().apply(off);
             }
             scenario.time_limit.0 = limit;
         }
@@ -285,7 +286,7 @@ impl Plan {
             situations: BTreeMap::new(),
             cases: BTreeMap::new(),
             cases_left_out: BTreeMap::new(),
-            heuristics_off: Vec::new(),
+            heuristics_off: Heuristics::default(),
             known_bugs: Vec::new(),
             alarms: BTreeSet::new(),
             base: None,
@@ -339,14 +340,14 @@ impl Plan {
         let left_out = self.cases_left_out.get(&cell).cloned().unwrap_or_default();
         SearchPlan {
             search: self.search_of(cell),
-            heuristics_off: self.heuristics_off.clone(),
-            profile: of(&self.profiles),
+            heuristics_off: self.heuristics_off,
+            profile: self.profiles.get(&cell).copied().unwrap_or_default(),
             cases: OpenCases { varied: of(&self.situations), judged: of(&self.cases), left_out },
         }
     }
 
     pub(crate) fn draws_pace(&self, cell: usize) -> bool {
-        self.profiles.get(&cell).into_iter().flatten().any(|it| it == Heuristic::DrawnPace.name())
+        self.profiles.get(&cell).is_some_and(|it| it.open().has(Drawn::Pace))
     }
 
     /// The scenario of a cell's runs, with the heuristics of its search.
@@ -357,7 +358,7 @@ impl Plan {
     pub fn setting(&self) -> Setting {
         let cell = |(at, cell): (usize, &Cell)| CellSetting {
             name: cell.name.clone(),
-            heuristics: self.scenario(at).heuristics().into(),
+            heuristics: self.scenario(at).heuristics(),
             checks: BTreeSet::new(),
         };
         Setting {

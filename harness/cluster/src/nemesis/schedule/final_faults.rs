@@ -7,10 +7,10 @@
 
 use std::time::Duration;
 
+use results::scenario::heuristics::{Heuristic, Heuristics};
 use workloads::random::Stream;
 
 use super::due::{Due, Pace};
-use super::heuristics::{Heuristic, Heuristics};
 use crate::nemesis::FaultKind;
 
 pub const REREAD_KIND: &str = "partition-leader";

@@ -10,11 +10,11 @@ use cluster::nemesis::kinds::operators::request;
 use cluster::nemesis::kinds::stall;
 use cluster::nemesis::kinds::twins::Rounds;
 use cluster::nemesis::schedule::Turn;
-use cluster::nemesis::schedule::heuristics::Heuristic;
 use cluster::nemesis::schedule::stage;
 use cluster::nemesis::{FaultAction, Plan, Restart, Skip};
 use protocol::NodeId;
 use results::fault_log::{Cause, FaultEvent, FaultOp, SkipReason};
+use results::scenario::heuristics::Heuristic;
 use serde_json::Value as Json;
 
 use super::records::{event_of, skip};

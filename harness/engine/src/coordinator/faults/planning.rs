@@ -5,9 +5,9 @@
 //! about them.
 
 use cluster::nemesis::kinds::adversary::Aim;
-use cluster::nemesis::schedule::heuristics::Heuristic;
 use cluster::nemesis::{Context, NodeView, Plan, Skip, View};
 use protocol::NodeId;
+use results::scenario::heuristics::Heuristic;
 
 use super::Faults;
 use crate::coordinator::faults::pending_fault::PendingFault;

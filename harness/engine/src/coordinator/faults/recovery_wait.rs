@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use cluster::nemesis::FaultKind;
 use cluster::nemesis::kinds::stall;
-use cluster::nemesis::schedule::heuristics::{Heuristic, Heuristics};
 use cluster::net::FaultId;
+use results::scenario::heuristics::{Heuristic, Heuristics};
 use workloads::random::Stream;
 
 use super::{ActiveFault, EffectState, Faults};

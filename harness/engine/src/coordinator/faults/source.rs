@@ -9,11 +9,11 @@ use cluster::nemesis::FaultKind;
 use cluster::nemesis::schedule::confirmation;
 use cluster::nemesis::schedule::final_faults;
 use cluster::nemesis::schedule::follow_up::{self, FaultPool};
-use cluster::nemesis::schedule::heuristics::Heuristic;
 use cluster::nemesis::schedule::moments::Moment;
 use cluster::nemesis::schedule::rolling_crashes::RollingCrashes;
 use cluster::nemesis::schedule::swarm::{Swarm, focus};
 use cluster::nemesis::schedule::{Due, Pace, follow, schedule};
+use results::scenario::heuristics::Heuristic;
 use workloads::random::Stream;
 
 use super::recovery_wait::CALM_SHARE;

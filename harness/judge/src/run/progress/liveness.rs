@@ -7,11 +7,11 @@
 
 use cluster::manifest::LivenessFailure::{self, UnresponsiveNode};
 use cluster::manifest::{Manifest, Silence, UnfinishedStep, Unmet};
-use cluster::nemesis::schedule::heuristics::Heuristic;
 use protocol::NodeId;
 use results::evidence::{Evidence, Wording};
 use results::manifest::Recovery;
 use results::scenario::Mode;
+use results::scenario::heuristics::Heuristic;
 use results::{Check, CheckVerdict};
 use serde_json::json;
 
@@ -189,9 +189,8 @@ fn stuck(
     );
 
     // Nothing shows that such a cluster would have served without the faults.
-    let mut heuristics = manifest.scenario.heuristics.iter().flatten();
     let never_served = activity.kinds.iter().all(|it| it.succeeded() == 0)
-        && heuristics.any(|it| it == Heuristic::EarlyStart.name());
+        && manifest.internal.heuristics.has(Heuristic::EarlyStart);
     let mut stacks =
         manifest.internal.stacks.iter().filter(|it| node.is_none_or(|node| it.node == *node));
     let has_deadlock = stacks.any(cluster::manifest::Stack::is_in_cycle);

@@ -54,7 +54,8 @@ pub enum Objection {
 impl Setting {
     /// See [`Baseline::search`].
     pub fn search(&self) -> BTreeSet<String> {
-        self.cells.iter().flat_map(|it| &it.heuristics).chain(&self.alarms).cloned().collect()
+        let heuristics = self.cells.iter().flat_map(|it| it.heuristics.list());
+        heuristics.map(|it| it.to_string()).chain(self.alarms.clone()).collect()
     }
 }
 

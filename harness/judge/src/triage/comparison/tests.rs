@@ -89,7 +89,10 @@ fn passes_add_up_only_under_fresh_seeds_on_other_builds_with_the_same_search() {
     assert_eq!(ending(|_| {}), (8, Status::Gone));
     assert_eq!(ending(|it| it.setting.first_seed = 7), forgotten);
     assert_eq!(ending(|it| it.current = vec!["0".to_owned()]), forgotten);
-    assert_eq!(ending(|it| it.setting.cells[0].heuristics.push("all".to_owned())), forgotten);
+    assert_eq!(
+        ending(|it| it.setting.cells[0].heuristics.apply("all".parse().unwrap())),
+        forgotten
+    );
     assert_eq!(ending(|it| it.setting.cells[0].checks.clear()), forgotten);
     assert_eq!(
         ending(|it| (0..99).for_each(|_| it.add_run(Source::Steered, None, &[]))),
@@ -129,7 +132,7 @@ fn an_accepted_failure_is_worse_until_its_rate_returns_or_is_stated() {
     assert_eq!(night.next(&[&stated]).with(STALE, 20, 20).statuses(), [Status::Recurring]);
 
     let mut searched = night.next(&[ACCEPTED]);
-    searched.setting.cells[0].heuristics.push("all".to_owned());
+    searched.setting.cells[0].heuristics.apply("all".parse().unwrap());
     assert_eq!(searched.with(STALE, 20, 20).statuses(), [Status::Recurring]);
 }
 

@@ -141,7 +141,7 @@ impl Candidates {
             scenario.faults = vec!["none".into()];
         }
         if tactic == Tactic::Faults {
-            return guided(&scenario, &switched_off());
+            return guided(&scenario, switched_off());
         }
 
         scenario.op = self.operations(tactic, &scenario.workload, &window, choices);

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use cluster::host::crash_log;
 use cluster::manifest::Manifest;
-use cluster::nemesis::schedule::heuristics::Heuristic;
 use cluster::secrets::seen;
 use cluster::words::truncate;
 use judge::REPLICAS;
@@ -17,6 +16,7 @@ use judge::signature::Signature;
 use results::code_coverage::CodeCoverage;
 use results::evidence::Evidence;
 use results::marks::RunTimes;
+use results::scenario::heuristics::{Heuristic, Heuristics, Named};
 use results::timeline::{self, Subject};
 use results::{FaultOp, RunDir, RunVerdict, Settings, window};
 use serde::{Deserialize, Serialize};
@@ -109,8 +109,11 @@ impl Features {
     pub fn read(run: &RunDir, verdict: &RunVerdict, cell: &str) -> Option<Features> {
         let manifest = Manifest::read(&run.manifest()).ok()?;
         let symptoms = symptoms(run, verdict, manifest.times.healed_at);
-        let mut all =
-            Features { symptoms, profile: profile(&manifest.scenario), ..Features::default() };
+        let mut all = Features {
+            symptoms,
+            profile: profile(&manifest.scenario, manifest.internal.heuristics),
+            ..Features::default()
+        };
 
         let options = manifest.internal.changed_options.iter().map(String::as_str);
         for option in options.chain(cell.split(' ')) {
@@ -184,17 +187,16 @@ impl Features {
 }
 
 /// The choices of the search that decide most of what a run does, whether or not it fails.
-fn profile(run: &Settings) -> String {
+fn profile(run: &Settings, heuristics: Heuristics) -> String {
     let search = match (run.episodes(), &run.branch[..]) {
         ([_, ..], _) => "episodes",
         (_, [_, ..]) => "branch",
         _ if run.faults == ["none"] => "no faults",
         _ => "random",
     };
-    let is_on = |name: &&str| run.heuristics.iter().flatten().any(|it| it == name);
-    let heuristics =
-        [Heuristic::NarrowFaults, Heuristic::Recoveries, Heuristic::Trickle].map(Heuristic::name);
-    let heuristics = Vec::from_iter(heuristics.into_iter().filter(is_on)).join(" ");
+    let decisive = [Heuristic::NarrowFaults, Heuristic::Recoveries, Heuristic::Trickle];
+    let on = decisive.into_iter().filter(|it| heuristics.has(*it));
+    let heuristics = Vec::from_iter(on.map(Heuristic::name)).join(" ");
 
     // A longer run reaches the code of slower timers.
     let seconds = run.time_limit.0.as_secs().next_power_of_two();

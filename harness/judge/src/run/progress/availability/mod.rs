@@ -8,12 +8,12 @@ use std::collections::BTreeSet;
 use cluster::manifest::{Manifest, is_observation};
 use cluster::nemesis::impact::{NodeSet, members};
 use cluster::nemesis::schedule::availability::{OP_TIMEOUT_MIN, Terms};
-use cluster::nemesis::schedule::heuristics::{Heuristic, Heuristics};
 use cluster::time::{Nanos, nanos};
 use cluster::words::plural;
 use protocol::NodeId;
 use results::json_log::read_json_log;
 use results::ops::Op;
+use results::scenario::heuristics::Heuristic;
 use results::scenario::{Mode, NODES_MAX};
 use results::{Check, CheckVerdict, FaultEvent, RunDir, Span};
 use serde::Serialize;
@@ -29,7 +29,7 @@ use windows::{Statuses, Window};
 /// Names this check for a run with the heuristic `long-outage` that did not request it. Such a run
 /// is valid even if the nodes served nothing during the outage.
 pub fn not_covered(manifest: &Manifest) -> Option<String> {
-    let heuristics = Heuristics::parse(manifest.scenario.heuristics()).ok()?;
+    let heuristics = manifest.internal.heuristics;
     (heuristics.has(Heuristic::LongOutage) && manifest.scenario.availability != Some(true))
         .then(|| "whether a majority serves while other nodes are away (--availability)".to_owned())
 }

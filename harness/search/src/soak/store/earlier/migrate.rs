@@ -96,7 +96,7 @@ impl OldSummary {
                 runs,
                 systems: systems.into_keys().collect(),
                 is_searched: unsteered.is_none() && plan.search_of(cell) != Search::Random,
-                heuristics: plan.scenario(cell).heuristics().into(),
+                heuristics: plan.scenario(cell).heuristics(),
                 alarms: plan.alarms.clone(),
                 cell,
                 origin: origins.entry(run).or_insert(Origin::fresh(seed)).clone(),
