@@ -81,6 +81,49 @@ fn a_solution_is_only_read_and_each_edit_is_built() {
 
 #[test]
 #[ignore = "second tier"]
+fn an_edit_of_any_imported_package_is_built() {
+    // Each import path, and the directory of its package.
+    let packages = [
+        ("MODULE/results", "labs/src/results"),
+        ("MODULE/a/b/c/d/e", "labs/src/a/b/c/d/e"),
+        ("MODULE/linked", "elsewhere"),
+        ("example.org/vendored", "labs/src/vendor/example.org/vendored"),
+        ("example.org/replaced", "labs/replaced"),
+    ];
+    let module = source("go.mod");
+    let name = module.split_whitespace().nth(1).unwrap();
+    let Some(scene) = scene_with(&raft_with(&[])) else { return };
+
+    let imports =
+        packages.map(|(path, _)| format!("import _ {:?}\n", path.replace("MODULE", name)));
+    scene.file("labs/src/raft1/imports.go", format!("package raft\n{}", imports.concat()));
+    let replace =
+        "require example.org/replaced v0.0.0\nreplace example.org/replaced => ../replaced";
+    scene.file("labs/src/go.mod", format!("{module}\n{replace}\n"));
+    scene.file("labs/replaced/go.mod", "module example.org/replaced\n");
+    packages.iter().for_each(|(_, at)| _ = scene.file(&format!("{at}/a.go"), "package helper\n"));
+    std::os::unix::fs::symlink(scene.path("elsewhere"), scene.path("labs/src/linked")).unwrap();
+
+    let list = || whitewater(&scene, "list options --system labs");
+    list().expect(VALID);
+    // A failed build empties the stamp, which is restored so that each edit meets a current build.
+    let mut cache = std::fs::read_dir(scene.path("cache")).unwrap().flatten();
+    let folder = cache.find(|it| it.path().join("node").is_file()).unwrap().path();
+    let records = ["node", ".node.inputs", ".node.depfile"].map(|it| folder.join(it));
+    let records = records.map(|path| (std::fs::read(&path).unwrap(), path));
+
+    for (_, directory) in packages {
+        assert!(!list().expect(VALID).stderr.contains("building"), "before {directory}");
+        let added = scene.file(&format!("{directory}/b.go"), "package helper\nvar _ = missing\n");
+        assert!(list().expect(USAGE).words().contains("undefined: missing"), "{directory}");
+
+        std::fs::remove_file(added).unwrap();
+        records.iter().for_each(|(bytes, path)| std::fs::write(path, bytes).unwrap());
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
 fn planted_mistakes_are_found_with_their_rule_and_harmless_ones_are_not() {
     let Some(scene) = scene_with(&raft_with(&[])) else { return };
     let search = |mistake: &str, seeds: u32| {

@@ -17,6 +17,7 @@ mod bad_input;
 mod both_modes;
 mod branching;
 mod bug_reports;
+mod builds;
 mod byzantine;
 mod changes;
 mod checking;

@@ -141,6 +141,7 @@ func (c *copier) filesOf(directory string) (files []string) {
 
 // withNewImports returns a file's text, with the import paths of the copy.
 func (c *copier) withNewImports(file, packageName string) string {
+	inputs = append(inputs, file)
 	source, positions := strings.TrimPrefix(string(must(os.ReadFile(file))), "\ufeff"), token.NewFileSet()
 	parsed := must(parser.ParseFile(positions, file, source, parser.ImportsOnly))
 	imports := parsed.Imports
@@ -191,6 +192,7 @@ func (c *copier) resolve(importer, imported string) string {
 }
 
 func goFiles(directory string) (names []string) {
+	inputs = append(inputs, filepath.Join(directory, "*.go"))
 	entries, _ := os.ReadDir(directory)
 	for _, entry := range entries {
 		// The go command ignores names that begin with these, such as the lock files of editors.
@@ -203,6 +205,7 @@ func goFiles(directory string) (names []string) {
 
 // read returns "" for a missing file.
 func read(directory, name string) string {
+	inputs = append(inputs, filepath.Join(directory, name))
 	text, err := os.ReadFile(filepath.Join(directory, name))
 	if !os.IsNotExist(err) {
 		check(err)

@@ -3,7 +3,7 @@
 //	builder ADAPTER ROOT PACKAGE OUT WHITEWATER
 //
 // ROOT is the directory of the solution's go.mod, or else the parent of its Raft PACKAGE. The results
-// are OUT/node and OUT/layout.json.
+// are OUT/node and OUT/layout.json. The file $WHITEWATER_DEPFILE gets the paths of all inputs.
 package main
 
 import (
@@ -35,12 +35,11 @@ const (
 
 func main() {
 	adapter, root, raft, out, whitewater := os.Args[1], os.Args[2], os.Args[3], os.Args[4], os.Args[5]
-	node := filepath.Join(out, "node")
+	node, module := filepath.Join(out, "node"), filepath.Join(out, "source")
 
 	// The course's tests need packages from the network, and are often broken by edits. So they are left
 	// out, unless the solution uses one of their declarations.
 	compile := func(withTests bool) (string, error) {
-		module := filepath.Join(out, "source")
 		copySolution(adapter, root, raft, module, withTests)
 		// Without optimisation, gdb shows all of the solution's lines and variables.
 		build := exec.Command("go", "build", "-mod=mod", "-buildvcs=false", "-gcflags="+moduleName+"/...=-N -l",
@@ -58,6 +57,8 @@ func main() {
 		}
 	}
 
+	addDependencies(module, adapter)
+	writeInputs(os.Getenv("WHITEWATER_DEPFILE"))
 	write(filepath.Join(out, "layout.json"), string(must(json.MarshalIndent(findLayout(node, whitewater), "", " "))))
 }
 

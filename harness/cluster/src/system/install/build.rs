@@ -10,12 +10,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use results::shown;
 
 use crate::host::command::{Watch, finish_watched};
-use crate::system::install::stamp::{self, Stamp};
+use crate::system::install::reads::{self, Reads, Watcher};
+use crate::system::install::stamp::{self, Stamp, record_of};
 use crate::system::{Places, System, SystemError, cache, fill};
 
 /// Whether `--rebuild` was given.
@@ -86,20 +87,21 @@ pub fn build_client(system: &System, places: &Places, watch: Watch) -> Result<()
     }
 }
 
-/// Runs a build command, in `folder` if given.
+/// Runs a build command. That of a `cached` output runs in the output's directory.
 fn run(
     system: &System,
     places: &Places,
     argv: &[String],
-    folder: Option<&Path>,
+    cached: Option<&Path>,
     watch: Watch,
 ) -> Result<(), SystemError> {
     let mut command = Command::new(&argv[0]);
     let mut env = BTreeMap::new();
     system.extend_path(&mut env, places);
     command.args(&argv[1..]).envs(env).stdin(Stdio::null());
-    if let Some(folder) = folder {
-        command.current_dir(folder);
+    if let Some(output) = cached {
+        let depfile = std::path::absolute(record_of(output, stamp::DEPFILE)).unwrap_or_default();
+        command.current_dir(directory_of(output)).env(reads::DEPFILE, depfile);
     }
     let output = finish_watched(command, system.build_limit.0, watch);
     let failed = |why: String| SystemError::Command {
@@ -120,7 +122,7 @@ fn run(
 /// output's parent directory.
 fn build_cached(system: &System, places: &Places, watch: Watch) -> Result<(), SystemError> {
     let output = PathBuf::from(fill(&system.builds, places)?);
-    let folder = output.parent().unwrap_or(Path::new("."));
+    let folder = directory_of(&output);
     let is_first = SEEN.lock().unwrap_or_else(PoisonError::into_inner).insert(output.clone());
     let is_forced = is_first && REBUILD.load(Ordering::Relaxed);
     let stamp = Stamp::new(system, places, &output)?;
@@ -131,7 +133,7 @@ fn build_cached(system: &System, places: &Places, watch: Watch) -> Result<(), Sy
     let is_outdated = reason().is_some();
     mark_in_use(&output, !is_outdated);
     // Hold the lock during the build: a concurrent run may need the same output.
-    let lock = is_outdated.then(|| lock(folder, &output)).transpose().map_err(cannot)?;
+    let lock = is_outdated.then(|| lock(&output)).transpose().map_err(cannot)?;
     let Some(reason) = lock.as_ref().and_then(|_| reason()) else {
         mark_in_use(&output, true);
         stamp.adopt();
@@ -155,11 +157,11 @@ fn build_cached(system: &System, places: &Places, watch: Watch) -> Result<(), Sy
         output.exists().then(|| remove(output.as_path())).transpose().map_err(cannot)?;
     }
 
-    run(system, places, &argv, Some(folder), watch)?;
+    let reads = run_observed(system, places, &argv, &output, watch)?;
     drop(exclusive);
     mark_in_use(&output, true);
     match output.exists() {
-        true => stamp.record().map_err(cannot),
+        true => reads.map_or(Ok(()), |it| stamp.record(&it)).map_err(cannot),
         false => Err(SystemError::Command {
             role: "build",
             system: system.name.clone(),
@@ -169,9 +171,52 @@ fn build_cached(system: &System, places: &Places, watch: Watch) -> Result<(), Sy
     }
 }
 
-fn lock(folder: &Path, output: &Path) -> std::io::Result<File> {
-    fs::create_dir_all(folder)?;
-    let lock = File::create(folder.join(stamp::LOCK))?;
+/// Runs the build of a cached output, and returns what it has read. `None` if the output may be stale
+/// already, because one of the files that the build has listed was edited meanwhile.
+fn run_observed(
+    system: &System,
+    places: &Places,
+    argv: &[String],
+    output: &Path,
+    watch: Watch,
+) -> Result<Option<Reads>, SystemError> {
+    let depfile = record_of(output, stamp::DEPFILE);
+    let _ = fs::remove_file(&depfile);
+    // The files of a built-in system never change.
+    let project = fill("{system_dir}", places).ok().map(PathBuf::from);
+    let project = project.filter(|it| !it.starts_with(cache::root()));
+    let watcher = project.map(|it| Watcher::start(&it)).transpose().unwrap_or_else(|error| {
+        anstream::eprintln!(
+            "note: inotify failed, so only `build_inputs` renew this build: {error}"
+        );
+        None
+    });
+
+    let began = SystemTime::now();
+    run(system, places, argv, Some(output), watch)?;
+    let (seen, ended) = (watcher.map_or_default(Watcher::finish), SystemTime::now());
+
+    let listed = reads::listed(&depfile, directory_of(output));
+    let is_edited = |file: PathBuf| {
+        file.metadata().and_then(|it| it.modified()).is_ok_and(|it| (began..ended).contains(&it))
+    };
+    let is_stale = listed.iter().flat_map(|it| reads::files(it)).any(is_edited);
+    let seen =
+        seen.into_iter().filter(|it| !it.starts_with(output) && !it.starts_with(cache::root()));
+    Ok((!is_stale).then(|| seen.chain(listed).collect()))
+}
+
+fn directory_of(output: &Path) -> &Path {
+    output.parent().filter(|it| !it.is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Builds in one directory may share files, so they have one lock.
+fn lock(output: &Path) -> std::io::Result<File> {
+    let path = record_of(output, "lock").with_file_name(".whitewater-lock");
+    fs::create_dir_all(directory_of(output))?;
+    fs::create_dir_all(directory_of(&path))?;
+
+    let lock = File::create(path)?;
     if lock.try_lock().is_err() {
         anstream::eprintln!("waiting for another run to build {}", shown(output));
         lock.lock()?;
@@ -181,8 +226,7 @@ fn lock(folder: &Path, output: &Path) -> std::io::Result<File> {
 
 /// The file that the users of an output lock; `None` outside the cache, or if it is read-only.
 fn users_file(output: &Path) -> Option<File> {
-    cache::holds(output)
-        .then(|| File::create(crate::system::install::stamp::users_path(output)).ok())?
+    cache::holds(output).then(|| File::create(record_of(output, "users")).ok())?
 }
 
 /// Takes or releases this process's entry in [`IN_USE`]. Taking it waits for a running build.

@@ -5,6 +5,7 @@ pub(super) mod build;
 pub mod cache;
 pub(super) mod class_path;
 pub(super) mod describe;
+mod reads;
 pub(super) mod requires;
 pub(super) mod stamp;
 pub(super) mod upgrade;

@@ -1,17 +1,23 @@
-//! Decides whether a cached build is up to date, from a digest of its inputs that is stored next to
-//! the output.
+//! Decides whether a cached build is up to date, from a digest of its inputs.
+//!
+//! The stamp is a line with that digest, and then the files that the build has read, each ending
+//! with NUL. An empty stamp means that a build has begun.
 
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use results::manifest::file_digest;
 
+use super::reads::{self, Reads};
 use crate::system::install::requires::expand;
-use crate::system::{Places, System, SystemError, fill};
+use crate::system::{Places, System, SystemError, cache, fill};
 
-/// The lock file in the directory of a build's output.
-pub(crate) const LOCK: &str = "lock";
+/// The kind of record in which a build lists its inputs.
+pub(super) const DEPFILE: &str = "depfile";
 
 /// The state of a build's inputs.
 pub(crate) struct Stamp<'a> {
@@ -34,9 +40,8 @@ impl<'a> Stamp<'a> {
         places: &'a Places,
         output: &'a Path,
     ) -> Result<Stamp<'a>, SystemError> {
-        let name = output.file_name().unwrap_or_default().to_string_lossy();
-        let path = output.with_file_name(format!(".{name}.inputs"));
-        let own = [output, &path, &output.with_file_name(LOCK), &users_path(output)];
+        let path = record_of(output, "inputs");
+        let own = [output, &cache::root()];
         let mut seen = own.iter().filter_map(|it| it.canonicalize().ok()).collect();
         let mut hasher = blake3::Hasher::new();
         for pattern in places.fill_all(&system.build_inputs)? {
@@ -58,18 +63,28 @@ impl<'a> Stamp<'a> {
     /// not used it yet.
     pub(crate) fn why_outdated(&self, is_first: bool) -> Option<&'static str> {
         let has_inputs = !self.system.build_inputs.is_empty();
-        match fs::read_to_string(&self.path) {
+        let knows_inputs =
+            has_inputs || self.is_release() || record_of(self.output, DEPFILE).exists();
+
+        match fs::read(&self.path) {
             _ if !self.output.exists() => Some("its output is missing"),
             // Only the build command knows its sources then.
-            _ if is_first && !has_inputs && self.system.version.is_none() => {
-                Some("it has no `version` or `build_inputs`")
-            }
-            Ok(text) if text == self.text() => None,
+            _ if is_first && !knows_inputs => Some("it has no `build_inputs`, and is no release"),
             Ok(text) if text.is_empty() => Some("the last build did not finish"),
+            Ok(text) if text == self.text(&reads_in(&text)) => None,
             Ok(_) => Some("its inputs have changed"),
-            Err(_) if !has_inputs && self.is_versioned() => None,
+            Err(_) if !has_inputs && self.is_release() && self.is_versioned() => None,
             Err(_) => Some("its inputs were not recorded"),
         }
+    }
+
+    /// Whether the version names what is built. A project's version stays while its sources change, and
+    /// an incremental build does not even read them all.
+    fn is_release(&self) -> bool {
+        let is_users = |it: &PathBuf| it.is_dir() && !it.starts_with(cache::root());
+        self.system.version.is_some()
+            && cache::holds(self.output)
+            && !self.system.build.iter().flat_map(|it| self.paths_in(it)).any(|it| is_users(&it))
     }
 
     /// Whether each version of the system has its own output.
@@ -81,7 +96,7 @@ impl<'a> Stamp<'a> {
     /// a stamp.
     pub(crate) fn adopt(&self) {
         if !self.path.exists() {
-            let _ = self.record();
+            let _ = self.record(&Reads::new());
         }
     }
 
@@ -90,14 +105,14 @@ impl<'a> Stamp<'a> {
         fs::write(&self.path, "")
     }
 
-    pub(crate) fn record(&self) -> io::Result<()> {
-        results::write_atomically(&self.path, self.text().as_bytes()).map_err(io::Error::other)
+    pub(super) fn record(&self, reads: &Reads) -> io::Result<()> {
+        results::write_atomically(&self.path, &self.text(reads)).map_err(io::Error::other)
     }
 
-    /// The stamp's content: a digest of `build_inputs`, the version, the build command, and the files
-    /// that the command names in `{system_dir}`. Those files are hashed after a build, because some
-    /// may be its outputs.
-    fn text(&self) -> String {
+    /// The stamp's content. Its digest covers `build_inputs`, the version, the build command, the files
+    /// that the command names in `{system_dir}`, and those that it has read. Such files are hashed after
+    /// a build, because some may be its outputs.
+    fn text(&self, reads: &Reads) -> Vec<u8> {
         let mut hasher = blake3::Hasher::new();
         hasher.update(self.declared.as_bytes());
         if let Some(version) = self.system.version.as_ref().filter(|_| !self.is_versioned()) {
@@ -105,15 +120,39 @@ impl<'a> Stamp<'a> {
         }
         for part in &self.system.build {
             hasher.update(part.as_bytes()).update(&[0]);
-            let words = part.split(|it: char| it.is_whitespace() || "=;\"'".contains(it));
-            let named = words.chain([&**part]).filter(|it| it.starts_with("{system_dir}/"));
-            let paths = named.filter_map(|it| fill(it, self.places).ok()).map(PathBuf::from);
-            for path in paths.filter(|it| it.is_file() && it != self.output) {
+            for path in self.paths_in(part).filter(|it| it.is_file() && it != self.output) {
                 hasher.update(file_digest(&path).unwrap_or_default().as_bytes());
             }
         }
-        format!("{}\n", hasher.finalize())
+        for path in reads.iter().flat_map(|it| reads::files(it)).filter(|it| it.is_file()) {
+            hasher.update(path.as_os_str().as_bytes()).update(&[0]);
+            hasher.update(file_digest(&path).unwrap_or_default().as_bytes());
+        }
+
+        // The user, or a whitewater with another cache, may replace an output in the project.
+        if let Ok(file) = self.output.metadata()
+            && !cache::holds(self.output)
+        {
+            hasher.update(&file.mtime().to_le_bytes()).update(&file.mtime_nsec().to_le_bytes());
+        }
+
+        let mut text = format!("{}\n", hasher.finalize()).into_bytes();
+        text.extend(reads.iter().flat_map(|it| [it.as_os_str().as_bytes(), &[0]].concat()));
+        text
     }
+
+    /// The paths in one part of the build command that begin with `{system_dir}`.
+    fn paths_in(&self, part: &str) -> impl Iterator<Item = PathBuf> {
+        let words = part.split(|it: char| it.is_whitespace() || "=;\"'".contains(it));
+        let named = words.chain([part]).filter(|it| it.starts_with("{system_dir}"));
+        named.filter_map(|it| fill(it, self.places).ok()).map(PathBuf::from)
+    }
+}
+
+fn reads_in(stamp: &[u8]) -> Reads {
+    let list = stamp.splitn(2, |it| *it == b'\n').nth(1).unwrap_or_default();
+    let paths = list.split(|it| *it == 0).filter(|it| !it.is_empty());
+    paths.map(|it| OsStr::from_bytes(it).into()).collect()
 }
 
 /// Hashes the names and contents of a file or tree, except `.git` and the paths in `seen`.
@@ -135,34 +174,15 @@ fn hash(path: &Path, hasher: &mut blake3::Hasher, seen: &mut BTreeSet<PathBuf>) 
     Ok(())
 }
 
-/// The file that the runs which use a build's output hold a shared lock on.
-pub(crate) fn users_path(output: &Path) -> PathBuf {
-    let name = output.file_name().unwrap_or_default().display();
-    output.with_file_name(format!(".whitewater-users-{name}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_version_or_declared_inputs_keep_a_build() {
-        let directory = tempfile::tempdir().unwrap();
-        let (output, places) = (directory.path().join("server"), Places::default());
-        let system = |keys: &str| {
-            let text = format!("build = ['make']\nbuilds = {output:?}\n{keys}");
-            crate::system::tests::parse(&text).unwrap()
-        };
-        let is_kept = |built: &str, now: &str, is_first: bool| {
-            fs::write(&output, "").unwrap();
-            Stamp::new(&system(built), &places, &output).unwrap().record().unwrap();
-            Stamp::new(&system(now), &places, &output).unwrap().why_outdated(is_first).is_none()
-        };
-
-        assert!(!is_kept("", "", true) && is_kept("", "", false));
-        assert!(is_kept("version = '1'", "version = '1'", true));
-        assert!(!is_kept("version = '1'", "version = '2'", true));
-        let inputs = format!("build_inputs = [{:?}]", directory.path());
-        assert!(is_kept(&inputs, &inputs, true));
+/// The path of a stamp, lock or other record of a build's output. It is in the cache even if the output
+/// is not, because any name in the project may be the user's.
+pub(super) fn record_of(output: &Path, kind: &str) -> PathBuf {
+    let name = format!(".{}.{kind}", output.file_name().unwrap_or_default().display());
+    if cache::holds(output) {
+        return output.with_file_name(name);
     }
+    let directory = output.parent().unwrap_or(output);
+    let directory = std::path::absolute(directory).unwrap_or_default();
+    let digest = blake3::hash(directory.as_os_str().as_bytes()).to_hex();
+    cache::folder("builds", &digest[..16]).join(name)
 }

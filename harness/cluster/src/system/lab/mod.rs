@@ -69,8 +69,6 @@ fn buildable(solution: &Solution) -> Result<Table, SystemError> {
 
     let mut file: Table = LAB_SYSTEM.parse().expect("it is a system file");
     file.insert("build".into(), build.concat().into());
-    let inputs = Vec::from_iter(solution.sources().iter().map(|it| word(it)));
-    file.insert("build_inputs".into(), inputs.into());
     Ok(file)
 }
 

@@ -1,6 +1,6 @@
-//! Recognises a solution of the lab in a directory, and lists its sources.
+//! Recognises a solution of the lab in a directory.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -31,9 +31,13 @@ impl Solution {
             **it == directory
                 || it.file_name().is_some_and(|it| it.to_string_lossy().contains("raft"))
         };
-        let all = directories(&directory, DEPTH_MAX);
+        let all = directories(&directory);
         let mut packages =
             Vec::from_iter(all.iter().filter(is_candidate).filter(|it| has_make(it)));
+        let real = BTreeSet::from_iter(packages.iter().copied().filter(|it| !it.is_symlink()));
+        packages
+            .retain(|it| !it.is_symlink() || it.canonicalize().is_ok_and(|to| !real.contains(&to)));
+
         // Beside a package in the usual place, deeper ones are old copies. Otherwise any may be meant.
         let depth = |path: &Path| path.components().count() - directory.components().count();
         if let Some(nearest) = packages.first().map(|it| depth(it)).filter(|it| *it <= USUAL_DEPTH)
@@ -62,24 +66,10 @@ impl Solution {
             }
         }
     }
-
-    /// Patterns for the files that the build may read.
-    pub fn sources(&self) -> Vec<PathBuf> {
-        // Without a module, the root may be any directory, such as the user's home.
-        let has_module = self.root.join("go.mod").is_file();
-        let mut packages = directories(&self.root, if has_module { DEPTH_MAX } else { 1 });
-        packages.extend(directories(&self.package, DEPTH_MAX));
-        packages.sort();
-        packages.dedup();
-
-        let with_go = packages.into_iter().filter(|it| go_files(it).next().is_some());
-        let module = has_module.then(|| self.root.join("go.mod"));
-        with_go.map(|it| it.join("*.go")).chain(module).collect()
-    }
 }
 
-/// A directory and those below it, the nearest first. Symlinks are not followed.
-fn directories(top: &Path, depth_max: usize) -> Vec<PathBuf> {
+/// A directory and those below it, the nearest first. A symbolic link counts, but is not searched.
+fn directories(top: &Path) -> Vec<PathBuf> {
     let (mut all, mut pending) = (Vec::new(), VecDeque::from([(top.to_owned(), 0)]));
     while let Some((directory, depth)) = pending.pop_front()
         && all.len() < DIRECTORIES_MAX
@@ -88,9 +78,9 @@ fn directories(top: &Path, depth_max: usize) -> Vec<PathBuf> {
             let name = entry.file_name();
             let is_skipped =
                 name.as_encoded_bytes().starts_with(b".") || SKIPPED.iter().any(|it| name == *it);
-            !is_skipped && entry.file_type().is_ok_and(|it| it.is_dir())
+            !is_skipped && entry.path().is_dir()
         };
-        if depth < depth_max {
+        if depth < DEPTH_MAX && !directory.is_symlink() {
             let entries = fs::read_dir(&directory).into_iter().flatten().flatten();
             let mut children = Vec::from_iter(entries.filter(is_searched).map(|it| it.path()));
             children.sort();
@@ -142,9 +132,6 @@ mod tests {
         for given in ["labs", "labs/src", "labs/src/raft1"] {
             assert_eq!(Solution::find(&top.join(given)).unwrap(), expected, "{given}");
         }
-
-        let sources = ["kvraft1/*.go", "old/raft/*.go", "raft1/*.go", "go.mod"];
-        assert_eq!(expected.sources(), sources.map(|it| expected.root.join(it)));
     }
 
     #[test]
