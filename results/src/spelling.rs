@@ -1,10 +1,62 @@
-//! Suggests the name that a user meant. This module serves the harness, and is not a stable API.
+//! Refuses unknown names, and suggests the one that a user meant. This module serves the harness, and is not a stable API.
 
 /// The longest list of names that a message prints in full.
 const LISTED_MAX: usize = 12;
 const SUGGESTED_MAX: usize = 3;
 /// A longer text is no misspelt name, and comparing it would be slow.
 const NAME_BYTES_MAX: usize = 100;
+
+/// Refuses a name that is not among the known ones. `what` says what it should name, as in "fault".
+///
+/// # Errors
+/// The message quotes the name, and ends with a [`hint`].
+pub fn require<'a>(
+    what: &str,
+    name: &str,
+    known: impl IntoIterator<Item = &'a str>,
+    source: &str,
+) -> Result<(), String> {
+    let known = Vec::from_iter(known);
+    match known.contains(&name) {
+        true => Ok(()),
+        false => Err(format!("no {what} called `{name}`: {}", hint(name, known, source))),
+    }
+}
+
+/// For names that users may also invent: refuses one that is a known name with one slip of the
+/// keyboard.
+///
+/// # Errors
+/// The message quotes both names.
+pub fn refuse_typo<'a>(
+    what: &str,
+    name: &str,
+    known: impl IntoIterator<Item = &'a str>,
+) -> Result<(), String> {
+    let known = Vec::from_iter(known);
+    match known.iter().find(|it| is_typo(name, it)).filter(|_| !known.contains(&name)) {
+        Some(meant) => Err(format!("no {what} called `{name}`: did you mean `{meant}`?")),
+        None => Ok(()),
+    }
+}
+
+fn is_typo(name: &str, meant: &str) -> bool {
+    /// In a name this short, another letter often gives another word, as with `get` and `set`.
+    const SHORT: usize = 4;
+
+    let digits = |text: &str| String::from_iter(text.chars().filter(char::is_ascii_digit));
+    let [name, meant] = [name, meant].map(normalized);
+    let is_other_word = meant.len() <= SHORT && strsim::hamming(&name, &meant) == Ok(1);
+    name.len() <= NAME_BYTES_MAX
+        && strsim::osa_distance(&name, &meant) <= 1
+        && digits(&name) == digits(&meant)
+        && !is_other_word
+}
+
+/// Case and the choice of `-` or `_` do not count.
+fn normalized(name: &str) -> String {
+    name.to_lowercase().replace('_', "-")
+}
 
 /// The end of a message about an unknown name: the nearest known names, or else a short list of all.
 /// A long list is left to `source`.
@@ -41,13 +93,12 @@ pub fn with_suggestion(message: &str) -> String {
     shortened().unwrap_or_else(|| message.to_owned())
 }
 
-/// The edit distance, if it is at most a third of the name or the name is an abbreviation. Case and
-/// the choice of `-` or `_` do not count.
+/// The edit distance, if it is at most a third of the name or the name is an abbreviation.
 fn distance(name: &str, known: &str) -> Option<usize> {
     if name.len() > NAME_BYTES_MAX {
         return None;
     }
-    let [name, known] = [name, known].map(|it| it.to_lowercase().replace('_', "-"));
+    let [name, known] = [name, known].map(normalized);
     let edits = strsim::osa_distance(&name, &known);
 
     let is_abbreviation = name.len() > 3 && known.starts_with(&name);
@@ -74,6 +125,16 @@ mod tests {
         ] {
             assert_eq!(hint(name, KNOWN, ""), format!("did you mean `{meant}`?"));
         }
+    }
+
+    #[test]
+    fn an_invented_name_is_refused_only_if_it_is_a_slip() {
+        let is_refused = |name| refuse_typo("x", name, ["get", "partition", "10s"]).is_err();
+        assert!(
+            ["gte", "gett", "GET", "partiton", "partitoin", "partision"].map(is_refused)
+                == [true; 6]
+        );
+        assert!(["get", "set", "part", "repartition", "1s", ""].map(is_refused) == [false; 6]);
     }
 
     #[test]

@@ -111,6 +111,8 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         },
     };
 
+    super::known::check(&known, &request.scenario).map_err(search::executor::frontend::usage)?;
+
     let (suite, results) = if arguments.raft {
         ("raft", conform::raft::check(&request, &arguments.case))
     } else {

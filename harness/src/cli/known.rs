@@ -8,7 +8,7 @@ use std::path::Path;
 use judge::logs::Excuses;
 use judge::triage::known::Known;
 use judge::triage::trial::Wanted;
-use results::{Overall, RunDir, RunVerdict};
+use results::{Overall, PartialSettings, RunDir, RunVerdict};
 use search::known;
 use search::known::findings::{self, Observed};
 
@@ -21,6 +21,14 @@ pub fn read(path: Option<&Path>) -> Result<Known, String> {
         output::print_note(&format!("the known failure {:?} has expired", expired.reason));
     }
     Ok(known)
+}
+
+/// Refuses misspelt names in the entries. An invalid scenario is reported when it is prepared.
+pub fn check(known: &Known, scenario: &PartialSettings) -> Result<(), String> {
+    if known.failure.is_empty() {
+        return Ok(());
+    }
+    search::run::Vocabulary::of(&search::run::resolve(scenario.clone())).check_known(known)
 }
 
 /// What a verdict amounts to once its known violations are set aside. Notes each entry that fails

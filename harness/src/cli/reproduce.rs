@@ -161,6 +161,7 @@ pub fn history_at(path: &Path) -> Result<Option<HistorySource>, UsageError> {
 pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let Arguments { history, runs, jobs, known, flags, output } = arguments;
     let known = super::known::read(known.as_deref()).map_err(usage)?;
+    super::known::check(&known, &flags.scenario.scenario()).map_err(usage)?;
     let name = shown(history);
     match history_at(history)? {
         Some(source) => search(&source, flags, (*runs, *jobs), &known, Nodes::ByRole, output),

@@ -220,9 +220,6 @@ fn notes(prepared: &Prepared, verbose: bool) {
              `promises.power_loss` (docs/reference/faults.md#power-loss)",
         );
     }
-    if prepared.ignores_date() {
-        output::print_note("`date` is ignored: it applies only to unmodified binaries in lockstep");
-    }
 }
 
 /// The advice for a system that was given in the place of a scenario.

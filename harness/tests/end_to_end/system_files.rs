@@ -316,6 +316,31 @@ fn a_cached_build_is_renewed_when_its_inputs_change() {
 
 #[test]
 #[ignore = "second tier"]
+fn variables_that_select_code_reach_the_nodes_from_any_directory() {
+    let scene = Scene::new("system-files-search-paths");
+    let system = scene.system("env", "sh", &["-c", "env >&2"]);
+    let paths = ["PYTHONPATH", "CLASSPATH", "NODE_PATH", "RUBYLIB", "PERL5LIB", "LD_LIBRARY_PATH"];
+    let env = Vec::from_iter(
+        paths.map(|it| (it, "work:/usr/lib")).into_iter().chain([("NODE_OPTIONS", "-r x")]),
+    );
+
+    for mode in modes(&scene) {
+        let args = format!("run --system {system} --mode {mode} --nodes 1 --out out");
+        let done = scene.start_with(&args, &env).finish();
+        let log = read(&scene.path("out/latest"), "nodes/n1/log");
+        for name in paths {
+            let line = format!("{name}={}:/usr/lib", scene.path("work").display());
+            assert!(log.lines().any(|it| it == line), "{mode}: {line} is not in {log}");
+        }
+        assert!(
+            !log.contains("NODE_OPTIONS") && done.words().contains("your `NODE_OPTIONS`"),
+            "{done}"
+        );
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
 fn only_named_variables_are_inherited() {
     let scene = Scene::new("system-files-environment");
     let system =

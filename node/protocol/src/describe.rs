@@ -5,6 +5,23 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+/// The optional parts of the node contract.
+pub const FEATURES: [&str; 13] = [
+    "apply-lines",
+    crate::lockstep::FEATURE_DISK_ERRORS,
+    crate::lockstep::FEATURE_FORGETFUL_DISK,
+    crate::lockstep::FEATURE_HALT,
+    "hello",
+    "key-exchange",
+    crate::lockstep::FEATURE_LATE_SYNC,
+    "leader-hint",
+    "lie",
+    "membership",
+    "status",
+    "trace",
+    "transfer",
+];
+
 /// A system's description of itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Describe {

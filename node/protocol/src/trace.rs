@@ -89,6 +89,9 @@ macro_rules! trace_kinds {
             pub struct $kind { $($(#[$fattr])* pub $field: $ty,)* }
         )*
 
+        /// Each `ev`, with the names of its fields in Rust.
+        pub const EVENTS: &[(&str, &[&str])] = &[$(($ev, &[$(stringify!($field),)*]),)*];
+
         /// The event-specific fields, selected by `ev`.
         #[derive(Clone, Debug, PartialEq)]
         #[expect(missing_docs, reason = "each variant is documented on the struct it holds")]

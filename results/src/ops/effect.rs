@@ -40,7 +40,7 @@ pub enum Effect {
 
 /// The operations that a run's workloads declare as reads, each by its `f`. The default has the
 /// usual names, such as `read` and `get`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Reads(BTreeSet<String>);
 
 impl Default for Reads {
@@ -66,13 +66,18 @@ impl IntoIterator for Reads {
 
 impl Reads {
     /// The field `reads` of a run's manifest.
-    pub(super) fn of_run(run: &RunDir) -> Reads {
+    pub fn of_run(run: &RunDir) -> Reads {
         #[derive(Deserialize)]
         struct Manifest {
             reads: Reads,
         }
         let bytes = std::fs::read(run.manifest()).unwrap_or_default();
         serde_json::from_slice(&bytes).map_or_else(|_| Reads::default(), |it: Manifest| it.reads)
+    }
+
+    /// Whether these are the default.
+    pub fn are_usual(&self) -> bool {
+        self.0.iter().eq(USUAL_READS)
     }
 
     /// The effect of an operation. That of a transaction follows from its micro-operations.

@@ -10,9 +10,29 @@ use protocol::NodeId;
 use results::Span;
 use results::fault_log::{FaultParams, LinkEffect, LinkParams};
 use results::link::{Link, LinkMessage};
+use serde::Deserialize as _;
 use serde_json::{Map, Value as Json};
 
 use crate::net::{DelayShape, Effect, TcpEffect};
+
+const EFFECTS: [&str; 15] = [
+    "block",
+    "cut",
+    "drop",
+    "delay",
+    "duplicate",
+    "reorder",
+    "replay",
+    "reset",
+    "half-open",
+    "throttle",
+    "fragment",
+    "corrupt",
+    "lose-reply",
+    "withhold",
+    "intercept",
+];
+const SHAPES: [&str; 3] = ["uniform", "exponential", "heavy-tailed"];
 
 /// Directed links, each with its effect.
 pub type LinkEffects = Vec<(NodeId, NodeId, Effect)>;
@@ -82,6 +102,33 @@ pub fn read(params: &Map<String, Json>) -> Result<Option<LinkEffects>, String> {
     Ok(Some(endpoints.into_iter().map(|(from, to)| (from, to, effect)).collect()))
 }
 
+/// Checks each value by itself, because a script may give any of them without the links.
+pub(super) fn check_values(params: &Map<String, Json>) -> Result<(), String> {
+    let one_of = |key: &str, known: &[&'static str]| {
+        let name = params[key].as_str().map_or_else(|| params[key].to_string(), str::to_owned);
+        results::spelling::require(key, &name, known.iter().copied(), "docs/reference/faults.md")
+    };
+    params.keys().try_for_each(|key| match key.as_str() {
+        "effect" => one_of(key, &EFFECTS),
+        "shape" => one_of(key, &SHAPES),
+        "min" | "max" | "by" => span(params, key).map(drop),
+        "probability" => probability(params).map(drop),
+        "bytes_per_second" | "max_bytes" => positive(params, key).map(drop),
+        _ => Ok(()),
+    })
+}
+
+fn probability(params: &Map<String, Json>) -> Result<f64, String> {
+    let value = params.get("probability").and_then(Json::as_f64);
+    let value = value.filter(|it| (0.0..=1.0).contains(it));
+    value.ok_or_else(|| "`probability` must be a number from 0 to 1".to_owned())
+}
+
+fn positive(params: &Map<String, Json>, key: &str) -> Result<u64, String> {
+    let value = params.get(key).and_then(Json::as_u64).filter(|value| *value > 0);
+    value.ok_or_else(|| format!("`{key}` must be a positive integer"))
+}
+
 fn link(text: &str) -> Result<(NodeId, NodeId), String> {
     match Link::parse(text) {
         Some(Link { from, to }) if from != to => Ok((from, to)),
@@ -101,16 +148,8 @@ fn message(text: &str, params: &Map<String, Json>) -> Result<(NodeId, NodeId, Ef
 }
 
 fn effect(params: &Map<String, Json>) -> Result<Effect, String> {
-    let probability = || {
-        let value = params.get("probability").and_then(Json::as_f64);
-        value
-            .filter(|p| (0.0..=1.0).contains(p))
-            .ok_or_else(|| "`probability` must be a number from 0 to 1".to_owned())
-    };
-    let positive = |key: &str| {
-        let value = params.get(key).and_then(Json::as_u64).filter(|value| *value > 0);
-        value.ok_or_else(|| format!("`{key}` must be a positive integer"))
-    };
+    let probability = || probability(params);
+    let positive = |key| positive(params, key);
 
     Ok(match params.get("effect").and_then(Json::as_str) {
         Some("block") => Effect::Block,
@@ -134,20 +173,14 @@ fn effect(params: &Map<String, Json>) -> Result<Effect, String> {
         Some("delay") => {
             let shape = params.get("shape").and_then(Json::as_str).unwrap_or("uniform");
             let shape = DelayShape::by_name(shape)
-                .ok_or_else(|| "`shape` must be uniform, exponential or heavy-tailed".to_owned())?;
+                .ok_or_else(|| format!("`shape` must be one of {}", SHAPES.join(", ")))?;
             let (min, max) = (span(params, "min")?, span(params, "max")?);
             if min > max {
                 return Err("`min` must not exceed `max`".to_owned());
             }
             Effect::Delay { min, max, shape }
         }
-        _ => {
-            return Err(
-                "`effect` must be one of block, cut, drop, delay, duplicate, reorder, replay, \
-                 reset, half-open, throttle, fragment, corrupt, lose-reply, withhold, intercept"
-                    .to_owned(),
-            );
-        }
+        _ => return Err(format!("`effect` must be one of {}", EFFECTS.join(", "))),
     })
 }
 
@@ -163,9 +196,9 @@ pub(super) fn types(params: &Map<String, Json>) -> Result<&'static str, String> 
 
 fn span(params: &Map<String, Json>, key: &str) -> Result<Duration, String> {
     let value = params.get(key).cloned().unwrap_or(Json::Null);
-    serde_json::from_value::<Span>(value)
+    Span::deserialize(&value)
         .map(|span| span.0)
-        .map_err(|_| format!("`{key}` must be a duration such as \"20ms\""))
+        .map_err(|_| format!("`{key}` must be a duration such as \"20ms\", not {value}"))
 }
 
 #[cfg(test)]

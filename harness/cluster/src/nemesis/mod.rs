@@ -12,6 +12,7 @@ mod hooks;
 pub mod impact;
 pub mod kinds;
 pub mod needs;
+pub mod params;
 mod planning;
 pub mod roles;
 pub mod schedule;

@@ -6,6 +6,7 @@
 //! well, so needs name classes of faults, such as `any restart`.
 
 use results::fault_group::Group;
+use results::ops::{Effect, Reads};
 
 pub use crate::system::Steps;
 
@@ -57,6 +58,17 @@ pub fn is_fault(need: &str) -> bool {
         || super::by_name(need).is_some()
 }
 
+/// # Errors
+/// No fault can supply this need.
+pub fn check_fault(need: &str) -> Result<(), String> {
+    is_fault(need).ok_or_else(|| {
+        format!(
+            "`needs` has `{}`, which is not `{RESTART}`, `{DELAY}`, an action, or a fault or group of `whitewater list faults`",
+            need.escape_debug()
+        )
+    })
+}
+
 impl Steps {
     /// Its faults, and then its operations.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = Need<'_>> {
@@ -73,6 +85,15 @@ impl Steps {
 
     pub fn meet(&self, needs: &Steps) -> bool {
         needs.iter().all(|it| self.has(it))
+    }
+
+    /// These needs as they apply to a run with these reads. Steps have no reads, so those are ignored,
+    /// but only beside a write: without any operation, the needs would fit far more findings.
+    #[must_use]
+    pub fn without_reads(&self, reads: &Reads) -> Steps {
+        let mut needs = self.clone();
+        needs.operations.retain(|it| reads.effect_of_kind(it) != Effect::Read);
+        if needs.operations.is_empty() { self.clone() } else { needs }
     }
 
     /// The needs that these steps do not supply.

@@ -17,7 +17,8 @@ use super::{
 };
 
 /// Parameters that only describe the `links` of a fault.
-const LINK_DESCRIPTIONS: [&str; 6] = ["sides", "bridge", "blocked", "ring", "zones", "spared"];
+pub(super) const LINK_DESCRIPTIONS: [&str; 6] =
+    ["sides", "bridge", "blocked", "ring", "zones", "spared"];
 
 /// Enough to find any four of nine nodes, except once in 10^13 faults.
 const DRAWS_MAX: usize = 4_000;

@@ -8,7 +8,8 @@ use std::sync::{Mutex, PoisonError};
 use super::lab::{self, Solution};
 use super::{SystemError, built_in_names};
 
-const SYSTEM_FILE: &str = "system.toml";
+/// The system file that a directory stands for.
+pub const SYSTEM_FILE: &str = "system.toml";
 
 /// The system file of each solution that this process has built, or the error. A system is loaded many
 /// times, and a failed build must not be repeated.

@@ -19,6 +19,7 @@ mod install;
 pub mod kit;
 mod lab;
 pub mod maelstrom;
+mod names;
 mod paths;
 pub mod sql;
 mod tables;
@@ -48,7 +49,7 @@ pub use cache::sdk_library;
 pub use compose::yaml::parse as parse_yaml;
 pub use compose::{env_file, translated};
 pub use container::{Container, Volume, is_compose, keys_of, recall_images};
-pub use directory::{as_typed, file_of, is_solution};
+pub use directory::{SYSTEM_FILE, as_typed, file_of, is_solution};
 pub use error::SystemError;
 pub use install::build::{assume_built, build, build_client, build_decoder, force_rebuilds};
 pub use install::cache;
@@ -119,7 +120,7 @@ pub struct System {
     /// A command that builds the program before a run.
     #[serde(default)]
     pub build: Vec<String>,
-    /// The output of `build`. It is cached if the system has a `version` or `build_inputs`.
+    /// The output of `build`. It is cached if the system has `build_inputs`, or is a release in `{cache_dir}`.
     #[serde(default)]
     pub builds: String,
     /// The files and directories whose change triggers a rebuild of `builds`.
@@ -427,6 +428,9 @@ impl System {
         let mut system: System = parse_toml(text, origin)
             .map_err(advice::with_remedy)
             .map_err(SystemError::Malformed)?;
+        system
+            .validate_names()
+            .map_err(|why| SystemError::Malformed(format!("{origin}: {why}")))?;
         system.adopt_api().map_err(|it| SystemError::Malformed(it.located(&sources())))?;
         if system.command.is_empty() && system.roles.is_empty() && system.image.is_none() {
             return Err(SystemError::Malformed(format!(
@@ -455,7 +459,6 @@ impl System {
             .and_then(|()| system.validate_roles())
             .and_then(|()| system.validate_containers())
             .and_then(|()| system.validate_requirements())
-            .and_then(|()| system.trace_events.iter().try_for_each(|it| observer::check_event(it)))
             .map_err(|why| SystemError::Malformed(format!("{origin}: {why}")))?;
 
         let wrong = match &system.client {

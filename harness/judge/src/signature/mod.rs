@@ -27,7 +27,7 @@ use super::{
 pub use cluster::host::crash_log::RACE;
 
 /// The check name in the signature of a crash, which `unexpected-exit` or `log-alarms` reports.
-const CRASH: &str = "crash";
+pub const CRASH: &str = "crash";
 
 /// The name of an anomaly that its check does not classify.
 pub const OTHER: &str = "other";
@@ -44,7 +44,7 @@ pub const RAFT_SUITE: &str = "raft-suite";
 /// The check names under which a soak reports exceeded performance limits.
 pub const THRESHOLDS: [&str; 3] = ["outage", "latency", "throughput"];
 
-/// The built-in checks that `is_built_in` cannot look up in another list.
+/// The built-in checks that `built_in_checks` cannot look up in another list.
 const CHECKS: &[&str] = &[
     "linearizable",
     LIVENESS,
@@ -71,21 +71,33 @@ const CHECKS: &[&str] = &[
 
 /// Whether a run can have a built-in check of this name.
 pub fn is_built_in(name: &str) -> bool {
-    CHECKS.contains(&name)
-        || name == CheckerChoice::Revisioned.name()
-        || THRESHOLDS.contains(&name)
-        || is_property(name)
-        || is_level(name)
-        || matches!(name.parse(), Ok(CheckerChoice::Workload(_) | CheckerChoice::Stream))
+    built_in_checks().any(|it| it == name)
+}
+
+/// The names of all built-in checks.
+pub fn built_in_checks() -> impl Iterator<Item = &'static str> {
+    let has_own_check = |it: &CheckerChoice| {
+        matches!(it, CheckerChoice::Workload(_) | CheckerChoice::Stream | CheckerChoice::Revisioned)
+    };
+    let of_workloads = CheckerChoice::all().filter(has_own_check).map(CheckerChoice::name);
+    CHECKS.iter().copied().chain(THRESHOLDS).chain(properties()).chain(levels()).chain(of_workloads)
+}
+
+fn properties() -> impl Iterator<Item = &'static str> {
+    let of_families = checker::families::ALL.iter().flat_map(|it| it.properties());
+    Invariant::ALL.iter().map(|it| it.name()).chain(of_families.map(|it| it.name))
+}
+
+fn levels() -> impl Iterator<Item = &'static str> {
+    Isolation::all().map(Isolation::name)
 }
 
 fn is_property(name: &str) -> bool {
-    Invariant::ALL.iter().any(|invariant| invariant.name() == name)
-        || checker::families::ALL.iter().flat_map(|it| it.properties()).any(|it| it.name == name)
+    properties().any(|it| it == name)
 }
 
 fn is_level(name: &str) -> bool {
-    name.parse::<Isolation>().is_ok_and(|level| level.name() == name)
+    levels().any(|it| it == name)
 }
 
 /// The signature of a finding, or a pattern of signatures.

@@ -7,6 +7,7 @@
 use cluster::nemesis::needs::Steps;
 use cluster::secrets::seen;
 use results::evidence::{Examined, Omitted, Wording};
+use results::ops::Reads;
 use serde::{Deserialize, Serialize};
 
 use crate::Suspicion;
@@ -31,6 +32,9 @@ pub struct StoredFinding {
     /// The faults before it, and the operations on its keys; empty if they are unknown.
     #[serde(default, skip_serializing_if = "Steps::is_empty")]
     pub steps: Steps,
+    /// The operations that its run's workload calls reads.
+    #[serde(default, skip_serializing_if = "Reads::are_usual")]
+    pub reads: Reads,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub omitted: Option<Omitted>,
     /// The steps that all of its omitted repeats have too.

@@ -13,7 +13,6 @@ use cluster::nemesis::needs::{self, Steps};
 use cluster::system::{KnownBug, vague_quotation};
 use jiff::civil;
 use results::evidence::Omitted;
-use results::ops::{Effect, Reads};
 use serde::{Deserialize, Serialize};
 
 use super::finding::{Failure, StoredFinding};
@@ -62,7 +61,7 @@ pub struct KnownFailure {
     /// How often the failure may have returned after it was gone.
     pub returns: u32,
     /// The varied values that a cell must have, such as `nodes=3`; empty for any cell.
-    only: String,
+    pub only: String,
     /// Why the failure is accepted, such as a link to the bug report.
     pub reason: String,
     /// The last day on which it is accepted. A system file's bug is limited by version instead.
@@ -106,24 +105,19 @@ struct FileEntry {
     until: Day,
 }
 
-/// Earlier versions counted these reads as writes, and so wrote them into `needs`.
-const FORMER_WRITES: [&str; 7] =
-    ["committed", "contains", "echo", "list", "poll", "query", "select"];
-
 impl From<FileEntry> for KnownFailure {
     fn from(entry: FileEntry) -> KnownFailure {
         let FileEntry {
             signature,
             may_violate,
             contains,
-            mut needs,
+            needs,
             rate,
             returns,
             only,
             reason,
             until,
         } = entry;
-        needs.operations.retain(|it| !FORMER_WRITES.contains(&it.as_str()));
         let pattern = FailurePattern { shown_by: Vec::from_iter(signature), may_violate, contains };
         KnownFailure {
             pattern,
@@ -227,13 +221,14 @@ impl KnownFailure {
         if !self.pattern.matches_reason(&cause.reason) {
             return Some(Refusal::Text);
         }
-        if !cause.steps.meet(&self.needs) {
-            return Some(Refusal::Lacks(cause.steps.lack(&self.needs)));
+        let needs = self.needs.without_reads(&cause.reads);
+        if !cause.steps.meet(&needs) {
+            return Some(Refusal::Lacks(cause.steps.lack(&needs)));
         }
 
         // A check lists only some of its findings. The others match only if nothing can differ.
         let do_repeats_match =
-            self.pattern.contains.is_empty() && cause.common_steps().meet(&self.needs);
+            self.pattern.contains.is_empty() && cause.common_steps().meet(&needs);
         match cause.omitted {
             None => None,
             Some(Omitted::Repeats) if do_repeats_match => None,
@@ -315,17 +310,8 @@ impl KnownFailure {
         if rate.is_some_and(|it| !(0.0..=1.0).contains(&it)) {
             return Some("has a `rate` that is no share from 0 to 1".to_owned());
         }
-        let is_read = |kind: &&String| Reads::default().effect_of_kind(kind) == Effect::Read;
-        if let Some(read) = needs.operations.iter().find(is_read) {
-            return Some(format!(
-                "needs `{read}`, but only operations that change something count"
-            ));
-        }
-
-        let fault = needs.faults.iter().find(|it| !needs::is_fault(it))?.escape_debug();
-        Some(format!(
-            "needs `{fault}`, which is not `any restart`, `any delay`, an action, or a fault or group of `whitewater list faults`"
-        ))
+        let fault = needs.faults.iter().find_map(|it| needs::check_fault(it).err())?;
+        Some(format!("is invalid: {fault}"))
     }
 
     /// A sort key. Entries without an expiry date come last.
@@ -386,7 +372,7 @@ impl Known {
         }
     }
 
-    /// Warnings about likely typos: entries that name an unknown check, or a value that no cell
+    /// Warnings about entries that may be meant for another soak: they name an unknown check, or a value that no cell
     /// has. `own_checks` are the names of custom workloads, which also name their checks.
     pub fn warnings<'a>(
         &self,

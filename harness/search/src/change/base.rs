@@ -15,7 +15,9 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use cluster::manifest::{Entry, Listing, Manifest};
-use cluster::system::{built_in_names, file_of, is_compose, is_solution, split_version};
+use cluster::system::{
+    SYSTEM_FILE, built_in_names, file_of, is_compose, is_solution, split_version,
+};
 use results::{Settings, Span};
 use tracer::origin::Runtime;
 
@@ -66,7 +68,7 @@ pub struct Base {
 }
 
 impl Base {
-    /// Builds `--base NAME`: a binary, a release of a built-in system, or a system file.
+    /// Builds `--base NAME`: a binary, a release of a built-in system, or a system file or its directory.
     pub fn prepare(
         name: &str,
         candidate: &Prepared,
@@ -391,9 +393,12 @@ fn build(
     frontend: &dyn Frontend,
 ) -> Result<Prepared, UsageError> {
     let scenario = candidate.scenario().clone();
-    // Any other directory is a binary, such as a class path.
-    let solution = is_solution(name).then(|| file_of(name)).transpose().map_err(usage)?;
-    let name = solution.as_deref().unwrap_or(name);
+    // A directory stands for its system, unless the build is a directory too, such as a class path.
+    let is_checkout = Path::new(name).join(SYSTEM_FILE).is_file()
+        && !candidate.product().is_some_and(|it| it.is_dir());
+    let file = (is_checkout || is_solution(name)).then(|| file_of(name));
+    let file = file.transpose().map_err(usage)?;
+    let name = file.as_deref().unwrap_or(name);
     let (file, _) = split_version(name);
     let is_built_in = built_in_names().contains(&file) && !Path::new(name).is_file();
     if !(is_built_in || file.ends_with(".toml") || is_compose(file.as_ref())) {
@@ -411,7 +416,7 @@ fn build(
         ));
     }
 
-    // A release draws other faults than a user's binary does, unless it runs as such a binary.
+    // A release sees other paths and variables than a user's binary does, unless it runs as such a binary.
     match base.product().filter(|_| is_built_in && candidate.binary().is_some()) {
         Some(path) => {
             frontend.prepare(Settings { binary: Some(path.display().to_string()), ..scenario })

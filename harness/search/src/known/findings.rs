@@ -18,7 +18,7 @@ use judge::triage::trial::{Observation, Wanted};
 use results::evidence::Omitted;
 use results::evidence::Wording;
 use results::fault_log::read_fault_log;
-use results::ops::Op;
+use results::ops::{Op, Reads};
 use results::{CheckVerdict, FaultOp, RunDir, RunVerdict};
 
 use crate::run::Prepared;
@@ -32,12 +32,15 @@ const OPERATIONS_MAX: usize = 100;
 pub fn read(verdict: &RunVerdict, run: Option<&RunDir>) -> Vec<StoredFinding> {
     let all = causes::every_cause(verdict);
     let mut steps = run.map(|run| steps_before(run, &all)).unwrap_or_default().into_iter();
-    all.iter()
-        .map(|it| cause(it, causes::examined(verdict, it), steps.next().unwrap_or_default()))
-        .collect()
+    let reads = run.filter(|_| !all.is_empty()).map_or_default(Reads::of_run);
+    let stored = |it| {
+        let steps = steps.next().unwrap_or_default();
+        cause(it, causes::examined(verdict, it), steps, reads.clone())
+    };
+    all.iter().map(stored).collect()
 }
 
-fn cause(found: &Finding, examined: Examined, steps: Steps) -> StoredFinding {
+fn cause(found: &Finding, examined: Examined, steps: Steps, reads: Reads) -> StoredFinding {
     let omitted = match examined {
         Examined::Partial { .. } => Some(Omitted::Findings),
         _ => found.repeats.as_ref().map(|_| Omitted::Repeats),
@@ -72,6 +75,7 @@ fn cause(found: &Finding, examined: Examined, steps: Steps) -> StoredFinding {
         wording,
         steps_of_repeats: steps.iter().filter(is_shared).collect(),
         steps,
+        reads,
         omitted,
         examined: Some(examined),
         text: text.map(|it| cut(&it)),

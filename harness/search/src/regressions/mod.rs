@@ -152,6 +152,8 @@ pub fn run(
             system.clone_into(&mut scenario.system);
         }
     }
+    let vocabulary = crate::run::Vocabulary::of(scenarios.iter().map(|it| &it.scenario));
+    vocabulary.check_known(&known).map_err(UsageError)?;
 
     let scratch = Scratch::new("regressions")
         .map_err(|error| UsageError(format!("cannot create a temporary directory: {error}")))?;

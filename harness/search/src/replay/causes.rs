@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use cluster::host::environment::BASIC;
+use cluster::host::environment;
 use cluster::manifest::{Entry, Host, Listing, Manifest};
 use cluster::system::Unpacked;
 use results::RunDir;
@@ -115,7 +115,7 @@ fn settings(then: &Host, now: &Host) -> Vec<String> {
         let found = host.env.get(name).map(PathBuf::from).or(host.paths.get(name).cloned());
         found.map_or("unset".to_owned(), |it| format!("{it:?}"))
     };
-    let names = BASIC.into_iter().chain(["system_dir", "binary", "cache_dir", "whitewater"]);
+    let names = environment::standard().chain(["system_dir", "binary", "cache_dir", "whitewater"]);
     let differing =
         names.map(|it| (it, value(then, it), value(now, it))).filter(|(_, then, now)| then != now);
     differing.map(|(name, then, now)| format!("{name} was {then}, and is {now}")).collect()

@@ -61,15 +61,6 @@ impl Prepared {
             _ => None,
         }
     }
-
-    /// What the project asks for, and the run does not test.
-    pub(super) fn untested_parts(&self) -> Vec<String> {
-        let notes = self.built.system.compose.iter().flat_map(|it| &it.notes);
-        let keys = notes
-            .flat_map(|it| it.split([' ', ',']))
-            .filter(|it| ["mem_limit", "deploy.resources"].contains(it));
-        keys.map(|key| format!("`{key}`, which is not enforced")).collect()
-    }
 }
 
 fn catalogue(container: &Container) -> Catalogue {

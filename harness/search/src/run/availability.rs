@@ -27,7 +27,7 @@ fn terms(scenario: &Settings, system: &System, timing: Timing) -> Option<Terms> 
     let tolerates = model::tolerated(&system.model, scenario.nodes);
     let elections = Duration::from_millis(timing.election_timeout_ms_max) * ELECTIONS_MIN;
     Some(Terms {
-        tolerates: tolerates.unwrap_or(0) as usize,
+        tolerates: tolerates as usize,
         partial_partitions: false,
         disk_stalls: false,
         byzantine: 0,

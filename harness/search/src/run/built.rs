@@ -4,6 +4,7 @@
 //! A build may take minutes, so all scenarios of the system share the result.
 
 use cluster::host::command::Watch;
+use cluster::nemesis::{self, kinds::operators};
 use cluster::system::{self, ElectionTimeouts, Options, Places, System, SystemError};
 use protocol::describe::Describe;
 use results::Settings;
@@ -40,6 +41,7 @@ impl Built {
             .map_err(|e| UsageError(format!("cannot find the directory of this executable: {e}")))?
             .of_system(&scenario.system, &system)
             .map_err(|e| usage(&e))?;
+        let (release, its_places) = (system.clone(), places.clone());
         system.apply(&scenario.overrides(), &mut places).map_err(UsageError)?;
         if system.has_images() && scenario.upgrade_to.is_some() {
             return Err(usage(&"--upgrade-to does not support images").into());
@@ -51,6 +53,9 @@ impl Built {
         before_build(&system)?;
         system.upgrade = system::Upgrade::prepare(scenario, watch).map_err(UsageError)?;
         system::build(&system, &places, watch).map_err(|e| usage(&e))?;
+        if system.build.is_empty() {
+            build_tools(scenario, &release, &its_places, watch);
+        }
         system::build_client(&system, &places, watch).map_err(|e| usage(&e))?;
         if scenario.trace {
             system::build_decoder(&system, &places, watch).map_err(|e| usage(&e))?;
@@ -80,6 +85,29 @@ impl Built {
     pub fn check(&self, scenario: &Settings) -> Result<(), UsageError> {
         check_bugs(scenario, &self.system, self.describe.as_ref())?;
         self.options.check(&scenario.options).map_err(UsageError)
+    }
+}
+
+/// `--binary` skips the release's build, but a selected action may need a `tool` from it. If that
+/// build fails, the verdict lists the action as not covered.
+fn build_tools(scenario: &Settings, release: &System, places: &Places, watch: Watch) {
+    let is_needed = |(name, action): (&String, &system::Action)| {
+        operators::declare(name, &action.summary);
+        let selected = nemesis::select(&scenario.faults).unwrap_or_default().into_iter();
+        let scripted = scenario.fault.iter().filter_map(|it| nemesis::by_name(&it.kind));
+        action.tool.as_ref().is_some_and(|it| !release.has_built(it))
+            && selected
+                .chain(scripted)
+                .any(|it| it.group.is_none() && operators::request(it) == name)
+    };
+
+    // Any other output may be the very file that `--binary` names.
+    let is_in_cache = release.builds.starts_with("{cache_dir}");
+    if is_in_cache
+        && release.action.iter().any(is_needed)
+        && let Err(error) = system::build(release, places, watch)
+    {
+        anstream::eprintln!("note: {error}");
     }
 }
 

@@ -1,5 +1,4 @@
-//! Selects a scenario's faults and scripted operations, and checks them against the system's fault
-//! model.
+//! Selects a scenario's faults, and checks them against the system's fault model.
 //!
 //! A failure under a fault that the system does not promise to tolerate need not be a bug. A group
 //! of faults therefore yields only the tolerated kinds, whereas a kind that the user names is
@@ -9,15 +8,11 @@ use std::collections::BTreeMap;
 
 use checker::families::{Failures, Progress};
 use cluster::nemesis::kinds::clock;
-use cluster::nemesis::kinds::disk;
 use cluster::nemesis::kinds::operators;
 use cluster::nemesis::kinds::stall;
-use cluster::nemesis::schedule::moments::Condition;
 use cluster::nemesis::{self, Assumption, FaultKind, Need};
-use cluster::programs::interned;
 use cluster::system::{Conditional, Options, Promises, System, model};
 use engine::coordinator::event::Nanos;
-use judge::CheckerChoice;
 use protocol::describe::Describe;
 use protocol::framing::Framing;
 use protocol::launch::Disk;
@@ -26,13 +21,11 @@ use results::Settings;
 use results::fault_group::Group;
 use results::manifest::PeerDelivery;
 use results::scenario::Mode;
-use results::script::{EventTrigger, ScriptedFault, ScriptedOp};
-use results::spelling;
-use workloads::Operation;
+use results::script::ScriptedFault;
 
 use super::availability::has_quiet_times;
 use super::byzantine::{self, Quota};
-use super::{Prepared, UsageError};
+use super::{Prepared, UsageError, script};
 
 /// The faults of a run.
 pub struct Faults {
@@ -44,6 +37,8 @@ pub struct Faults {
     pub outside: Vec<String>,
     /// The faults of the requested groups that are outside the system's model, each with the reason.
     pub left_out: Vec<String>,
+    /// The faults that `faults` selects and the run does not draw, each with the reason.
+    pub omitted: Vec<(&'static FaultKind, String)>,
     pub quota: Quota,
 }
 
@@ -92,6 +87,7 @@ pub fn choose(
     let mut left_out = Vec::new();
     let mut outside = Vec::new();
     let mut chosen = Vec::new();
+    let mut omitted = Vec::new();
     let mut unsupported = None;
     for kind in kinds.into_iter().filter(|kind| !is_unrequested(kind, scenario, system, describe)) {
         let by_name = scenario.faults.iter().any(|name| name == kind.name);
@@ -99,15 +95,18 @@ pub fn choose(
             if by_name {
                 return Err(error);
             }
+            let why = error.0.trim_prefix(&format!("fault {} ", kind.name));
+            omitted.push((kind, why.to_owned()));
             unsupported = Some(error);
             continue;
         }
 
         if stall::is_stall(kind) && has_quiet_times(scenario, system) {
+            let why = "--availability and a confirmation depth need periods without faults";
             if by_name {
-                let why = "--availability and a confirmation depth need periods without faults";
                 return Err(UsageError(format!("stalls can only be scripted here: {why}")));
             }
+            omitted.push((kind, format!("is left out, because {why}")));
             continue;
         }
         if kind.needs == Some(Need::Upgrade) {
@@ -116,6 +115,7 @@ pub fn choose(
         }
         if byzantine::is_byzantine(kind) && !by_name && !byzantine::are_wanted(scenario, system) {
             left_out.push(format!("{} (needs `byzantine` above 0)", kind.name));
+            omitted.push((kind, "needs `byzantine` above 0".to_owned()));
             continue;
         }
 
@@ -130,6 +130,7 @@ pub fn choose(
             Some(assumption) => {
                 let key = key_of(assumption, scenario.mode, system);
                 left_out.push(format!("{} (needs `{key}`)", kind.name));
+                omitted.push((kind, format!("needs `{key}`")));
             }
         }
     }
@@ -138,7 +139,7 @@ pub fn choose(
     if quota.count > model::tolerated_byzantine(&system.model, scenario.nodes) {
         outside.push(byzantine::TOLERATES.to_owned());
     }
-    let script = script(scenario, system, describe, &quota, &mut outside)?;
+    let script = script::faults(scenario, system, describe, &quota, &mut outside)?;
 
     if chosen.is_empty() && script.is_empty() {
         if !left_out.is_empty() {
@@ -156,7 +157,7 @@ pub fn choose(
 
     outside.sort_unstable();
     outside.dedup();
-    Ok(Faults { chosen, script, outside, left_out, quota })
+    Ok(Faults { chosen, script, outside, left_out, omitted, quota })
 }
 
 /// Whether the system tolerates an opt-in fault: its file lists it, or its nodes or promises ask
@@ -189,139 +190,6 @@ pub fn is_unrequested(
     is_opt_in(kind) && !is_listed(kind, system, describe) && !scenario.faults.iter().any(requests)
 }
 
-/// Validates the scripted faults, and pairs each with its kind.
-fn script(
-    scenario: &Settings,
-    system: &System,
-    describe: Option<&Describe>,
-    quota: &Quota,
-    outside: &mut Vec<String>,
-) -> Result<Vec<(ScriptedFault, &'static FaultKind)>, UsageError> {
-    let nodes = quota.nodes(scenario, system);
-    let mut ids = std::collections::BTreeSet::new();
-    let mut list = Vec::new();
-
-    for script in &scenario.fault {
-        let wrong = |why: String| UsageError(format!("fault {}: {why}", script.kind));
-        let kind = nemesis::by_name(&script.kind).ok_or_else(|| {
-            let known = nemesis::all().into_iter().map(|kind| kind.name);
-            let hint = spelling::hint(&script.kind, known, "`whitewater list faults`");
-            UsageError(format!("no fault called `{}`: {hint}", script.kind))
-        })?;
-        check_fault(kind, scenario, system, describe)?;
-
-        if let Some(key) = nemesis::HALT_KEYS.iter().find(|key| script.params.contains_key(**key))
-            && !offers(Need::Halt, scenario, system, describe)
-        {
-            return Err(wrong(format!("`{key}` needs {}", Need::Halt.name())));
-        }
-        if script.id.is_some_and(|id| !ids.insert(id)) {
-            return Err(wrong("duplicate fault `id`".into()));
-        }
-
-        nemesis::schedule::stage::check(script, &nodes).map_err(wrong)?;
-        for trigger in nemesis::schedule::stage::triggers(script) {
-            check_trigger(&trigger, scenario, system, &nodes).map_err(wrong)?;
-        }
-        if stall::is_stall(kind) {
-            stall::check(script).map_err(wrong)?;
-        }
-        nemesis::plan_from_params(kind, &script.targets, &script.params).map_err(wrong)?;
-
-        let test_hosts = system.test_hosts(&nodes);
-        if !kind.reaches_test_hosts() && script.targets.iter().any(|it| test_hosts.contains(it)) {
-            return Err(wrong("a test service gets only partitions and delays".into()));
-        }
-        let known = |id: &protocol::NodeId| {
-            id.as_str().starts_with('@') || nodes.contains(id) || test_hosts.contains(id)
-        };
-        if let Some(unknown) = script.targets.iter().find(|id| !known(id)) {
-            return Err(wrong(format!("there is no node `{unknown}` of {}", scenario.nodes)));
-        }
-        quota.check_script(script, &nodes).map_err(wrong)?;
-        check_process(script, kind, system, &nodes).map_err(wrong)?;
-
-        let bound =
-            system.model.clock_bound.filter(|_| kind.assumes == Some(Assumption::ClockBound));
-        let bounded = bound.and_then(|bound| {
-            clock::kept_within(bound.0, &script.params, script.lasts.map(|lasts| lasts.0))
-        });
-        let is_slow_sync = kind.name == disk::DISK_STALL.name
-            && script.lasts.is_some_and(|it| it.0 <= disk::TOLERATED_STALL)
-            && system.promises.may_survive_power_loss();
-        if !is_slow_sync
-            && let Some(assumption) = broken(kind, bounded.is_some(), scenario, system, describe)
-        {
-            refuse_stream(kind, assumption, system, scenario.mode)?;
-            outside.push(assumption.name().to_owned());
-        }
-
-        let params = bounded.unwrap_or_else(|| script.params.clone());
-        list.push((ScriptedFault { params, ..script.clone() }, kind));
-    }
-
-    for op in &scenario.op {
-        let wrong = |why: String| UsageError(format!("operation {}: {why}", op.f));
-        match &op.when {
-            Some(when) => check_trigger(when, scenario, system, &nodes).map_err(wrong)?,
-            None if op.node == Some("@node".into()) => {
-                return Err(wrong("`@node` needs a `when`".into()));
-            }
-            None => {}
-        }
-    }
-
-    Ok(list)
-}
-
-/// Checks that a trigger names a known moment. If the trigger has a `site`, also checks that the
-/// run supports sites and that the trigger's node exists.
-fn check_trigger(
-    trigger: &EventTrigger,
-    scenario: &Settings,
-    system: &System,
-    nodes: &[protocol::NodeId],
-) -> Result<(), String> {
-    Condition::new(trigger)?;
-    match (&trigger.site, &trigger.node) {
-        (Some(_), _) if !offers(Need::Sites, scenario, system, None) => {
-            Err(format!("a `site` needs {} (--mode)", Need::Sites.name()))
-        }
-        (Some(_), Some(node)) if !nodes.contains(node) => Err(format!("there is no node `{node}`")),
-        _ => Ok(()),
-    }
-}
-
-/// Checks a scripted fault's `process` parameter: only process faults may have it, and the fault's
-/// nodes must run that process.
-fn check_process(
-    script: &ScriptedFault,
-    kind: &FaultKind,
-    system: &System,
-    nodes: &[protocol::NodeId],
-) -> Result<(), String> {
-    let name = script.params.get(nemesis::kinds::process::KEY);
-    if kind.group != Some(Group::Process) {
-        let is_misplaced = name.is_some() && system.has_processes();
-        let why = "`process` needs the fault process-kill or process-pause";
-        return if is_misplaced { Err(why.to_owned()) } else { Ok(()) };
-    }
-    let check = |among: &[protocol::NodeId], whose: &str| {
-        let known = among.iter().flat_map(|node| system.process_names(node, nodes));
-        let known = Vec::from_iter(std::collections::BTreeSet::from_iter(known));
-        match name {
-            _ if known.is_empty() => Err(format!("{whose} has only one process")),
-            Some(name) if !known.iter().any(|it| name == it) => {
-                Err(format!("{whose} has no process {name}, only {}", known.join(", ")))
-            }
-            _ => Ok(()),
-        }
-    };
-    check(nodes, "the system")?;
-    let mut named = script.targets.iter().filter(|node| nodes.contains(node));
-    named.try_for_each(|node| check(std::slice::from_ref(node), node.as_str()))
-}
-
 /// Checks that the backend and the system support a fault.
 pub fn check_fault(
     kind: &FaultKind,
@@ -346,13 +214,9 @@ pub fn check_fault(
 
     let action = (kind.needs == Some(Need::Action)).then(|| operators::request(kind).to_owned());
     if let Some(since) = action.as_ref().and_then(|it| system.action.get(it)?.since.as_ref())
-        && (!system.is_at_least(since)
-            || scenario.binary.is_some()
-            || scenario.upgrade_to.is_some())
+        && !system.is_at_least(since)
     {
-        return Err(UsageError(format!(
-            "fault {name} needs version {since} or later, without --binary and --upgrade-to"
-        )));
+        return Err(UsageError(format!("fault {name} needs version {since} or later")));
     }
     if let Some(tool) = action.as_ref().and_then(|it| system.action.get(it)?.tool.as_ref())
         && !system.has_built(tool)
@@ -475,7 +339,7 @@ pub fn clock_errors_max(scenario: &Settings, system: &System) -> BTreeMap<&'stat
 
 /// The promise that the fault relies on and the system does not make. `is_bounded` says whether the
 /// fault keeps clocks within the system's declared bound, if there is one.
-fn broken(
+pub(super) fn broken(
     kind: &FaultKind,
     is_bounded: bool,
     scenario: &Settings,
@@ -522,7 +386,7 @@ fn key_of(assumption: Assumption, mode: Mode, system: &System) -> &'static str {
 }
 
 /// Refuses a message fault on a byte stream, which has no messages to drop.
-fn refuse_stream(
+pub(super) fn refuse_stream(
     kind: &FaultKind,
     assumption: Assumption,
     system: &System,
@@ -539,32 +403,6 @@ fn refuse_stream(
         }
         _ => Ok(()),
     }
-}
-
-/// Validates the scripted operations. Those of a custom workload may have any name.
-///
-/// # Errors
-/// An operation or a node does not exist.
-pub fn operations(
-    scenario: &Settings,
-    has_own: bool,
-) -> Result<Vec<(ScriptedOp, Operation)>, UsageError> {
-    scenario
-        .op
-        .iter()
-        .map(|script| {
-            let own = || has_own.then(|| interned(&script.f)).flatten();
-            let f = CheckerChoice::operations().find(|f| *f == script.f).or_else(own).ok_or_else(
-                || {
-                    let known = CheckerChoice::operations();
-                    let hint = spelling::hint(&script.f, known, "docs/reference/models.md");
-                    UsageError(format!("no operation `{}`: {hint}", script.f))
-                },
-            )?;
-            let operation = Operation { f, key: script.key.clone(), value: script.value.clone() };
-            Ok((script.clone(), operation))
-        })
-        .collect()
 }
 
 #[cfg(test)]
@@ -675,7 +513,7 @@ mod tests {
             (json!({ "kind": "kill-one", "params": { "ask": "n9" } }), "`ask` needs"),
             (json!({ "kind": "kill-won" }), "no fault called `kill-won`"),
             (json!({ "kind": "damage-one" }), "needs lockstep without ptrace, or lockstep under"),
-            (json!({ "kind": "kill-one", "targets": ["n9"] }), "no node `n9` of 5"),
+            (json!({ "kind": "kill-one", "targets": ["n9"] }), "no node called `n9`"),
             (json!({ "kind": "kill-one", "when": { "moment": "x" } }), "no moment `x`"),
             (
                 json!({ "kind": "kill-one", "targets": ["n1"], "params": { "halt_after": 1 } }),

@@ -31,14 +31,19 @@ mod provenance;
 mod recorded;
 mod repetitions;
 mod same_image;
+mod script;
 mod service_names;
 mod setup;
 mod situation;
 mod suite;
 mod surroundings;
 pub mod symptom;
+#[cfg(test)]
+mod tests;
 mod triggers;
+mod untested;
 mod used_files;
+mod vocabulary;
 mod wall_limit;
 mod workloads;
 
@@ -54,6 +59,7 @@ pub use profile::{is_scripted, overlaid};
 pub use provenance::Provenance;
 pub use setup::begins_ns;
 pub use suite::RUNS_PER_CASE;
+pub use vocabulary::Vocabulary;
 
 /// The scenario or its system is invalid; exit code 2.
 #[derive(Debug, thiserror::Error)]

@@ -2,26 +2,18 @@
 //!
 //! Without them, a user could take a valid verdict as evidence about faults that were not injected.
 
-use cluster::{nemesis, system};
+use cluster::nemesis;
 use protocol::launch::Disk;
-use results::Settings;
 
 use super::built::Built;
 use super::{Prepared, faults};
 
 impl Prepared {
-    /// Warnings about the system's `[model]`, and about unsupported faults of requested groups.
+    /// What the user should know before the first run.
     pub fn warnings(&self) -> Vec<String> {
         let Prepared { scenario, built: Built { system, describe, .. }, .. } = self;
-        let mut warnings = system::model::warnings(&system.model, scenario.nodes);
-        for kind in nemesis::all() {
-            if scenario.faults.iter().any(|name| name == kind.group_name())
-                && !faults::is_unrequested(kind, scenario, system, describe.as_ref())
-                && let Err(why) = faults::check_fault(kind, scenario, system, describe.as_ref())
-            {
-                warnings.push(format!("not injected: {why}"));
-            }
-        }
+        let mut warnings =
+            Vec::from_iter(self.untested().iter().map(|it| format!("not covered: {it}")));
         warnings.extend(super::triggers::unsupported_triggers(scenario, system, describe.as_ref()));
         warnings.extend(self.idle_byzantine());
         let ignored = system.commands.iter().flat_map(|it| &it.ignored);
@@ -35,11 +27,6 @@ impl Prepared {
                 .map(|(node, name)| format!("{node} is {name}"));
             warnings.push(Vec::from_iter(services).join(", "));
             warnings.extend(compose.notes.iter().cloned());
-        }
-        if self.scenario.disk_model.is_some()
-            && (!self.backend().is_traced() || scenario.disk == Disk::Real)
-        {
-            warnings.push("`disk_model` is ignored: it needs power loss, and an unmodified binary in lockstep".into());
         }
         if scenario.variants.is_some() {
             warnings.push("`variants` is ignored: it applies to `run --regressions`".into());
@@ -61,17 +48,6 @@ impl Prepared {
         &self.faults.left_out
     }
 
-    /// What the run leaves untested, if the system promises to survive a power loss that no kill simulates.
-    pub(super) fn untested_power_loss(&self, seed: u64) -> Option<String> {
-        let why = match self.backend() {
-            _ if !self.promises_power_loss(seed) || self.disk(seed) != Disk::Real => return None,
-            _ if self.scenario.disk == Disk::Real => "`disk` is `real`",
-            backend if backend.is_deterministic() => "the nodes lack the feature `forgetful-disk`",
-            _ => "kills in real time keep unsynced writes",
-        };
-        Some(format!("power loss, because {why}"))
-    }
-
     /// Whether kills of durable nodes keep unsynced writes, so that a missing fsync goes unnoticed,
     /// and the system file does not say whether that matters.
     pub fn syncs_go_unseen(&self) -> bool {
@@ -80,10 +56,5 @@ impl Prepared {
             && self.scenario.disk != Disk::Real
             && self.built.system.promises.power_loss.is_none()
             && self.disk(self.scenario.seed.unwrap_or_default()) == Disk::Real
-    }
-
-    /// Whether the scenario sets a date that no program sees.
-    pub fn ignores_date(&self) -> bool {
-        self.scenario.date != Settings::default().date && !self.backend().is_traced()
     }
 }

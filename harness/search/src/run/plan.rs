@@ -179,8 +179,7 @@ impl Prepared {
         let system = &self.built.system;
         let members = nodes[..nodes.len() - system.spared(nodes)].to_vec();
         let count = self.byzantine(seed).members(&members).len();
-        let declared = cluster::system::model::tolerated(&system.model, count as u32);
-        let tolerates = declared.map_or(count.saturating_sub(1) / 2, |it| it as usize);
+        let tolerates = cluster::system::model::tolerated(&system.model, count as u32) as usize;
         Quorum { members, tolerates, serving: self.client_nodes(seed) }
     }
 

@@ -16,8 +16,9 @@ use super::availability::has_quiet_times;
 use super::built::{Built, check_mode};
 use super::faults::{self, Faults};
 use super::links::Links;
+use super::vocabulary::Vocabulary;
 use super::workloads::Workloads;
-use super::{Hooks, SetupError, UsageError, maelstrom, profile, service_names};
+use super::{Hooks, SetupError, UsageError, maelstrom, profile, script, service_names};
 
 /// A scenario whose names are validated, and whose system is built.
 pub struct Prepared {
@@ -60,7 +61,7 @@ impl Prepared {
         let built = Built::new(&scenario, watch, |system| {
             let scenario = service_names::resolve(scenario.clone(), system)?;
             let workloads = check(&scenario, system)?;
-            faults::operations(&scenario, workloads.has_own()).map(drop)
+            script::operations(&scenario, workloads.has_own()).map(drop)
         })?;
         let prepared = Prepared::with_system(scenario, built)?;
 
@@ -68,12 +69,12 @@ impl Prepared {
         Ok(prepared)
     }
 
-    fn with_system(scenario: Settings, built: Built) -> Result<Prepared, UsageError> {
+    pub(super) fn with_system(scenario: Settings, built: Built) -> Result<Prepared, UsageError> {
         let scenario = service_names::resolve(scenario, &built.system)?;
         let workloads = check(&scenario, &built.system)?;
         built.check(&scenario)?;
         let prepared = Prepared {
-            operations: faults::operations(&scenario, workloads.has_own())?,
+            operations: script::operations(&scenario, workloads.has_own())?,
             faults: faults::choose(&scenario, &built.system, built.describe.as_ref())?,
             heuristics: profile::heuristics(&scenario, &built.system),
             scenario,
@@ -260,6 +261,7 @@ fn check(scenario: &Settings, system: &System) -> Result<Workloads, UsageError> 
     check_mode(scenario.mode, system)?;
     check_roles(scenario, system)?;
     maelstrom::check(scenario, system)?;
+    Vocabulary::check_run(scenario, system).map_err(UsageError)?;
     if scenario.episode.is_some()
         && (system.backend(scenario.mode) != Backend::TracedLockstep
             || has_quiet_times(scenario, system)

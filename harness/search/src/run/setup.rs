@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use checker::families::raft;
-use cluster::host::environment::BASIC;
+use cluster::host::environment;
 use cluster::host::{machine, release};
 use cluster::manifest::Manifest;
 use cluster::system::Portable;
@@ -88,7 +88,10 @@ impl Prepared {
         let rest = match self.portable() {
             _ if self.built.system.has_images() => "images".to_owned(),
             Some(_) => "binaries, built by the same compiler".to_owned(),
-            None => format!("binaries, at the same paths, and the same {}", BASIC.join(", ")),
+            None => {
+                let inherited = Vec::from_iter(environment::basic().into_keys()).join(", ");
+                format!("binaries, at the same paths, and the same {inherited}")
+            }
         };
         format!("with this version of whitewater and the same {rest}")
     }
@@ -201,10 +204,10 @@ impl Prepared {
             antithesis: self.built.system.antithesis,
             alarms: self.built.system.alarms.clone(),
             backend: Some(self.backend().name().to_owned()),
-            tolerated_failures: system::model::tolerated(
+            tolerated_failures: Some(system::model::tolerated(
                 &self.built.system.model,
                 self.scenario.nodes,
-            ),
+            )),
             confirmations: promised.map(|it| it.depth),
             block_interval: promised.map(|it| results::Span(it.block_interval)),
             unsupported_triggers: super::triggers::unsupported_triggers(
@@ -231,9 +234,7 @@ impl Prepared {
         manifest.internal.allow_uncaught.clone_from(&self.built.system.allow_uncaught);
         manifest.internal.heuristics = self.heuristics_in_effect(seed);
         manifest.internal.catalogues = self.catalogues();
-        manifest.internal.untested_parts = self.untested_parts();
-        manifest.internal.untested_parts.extend(self.untested_power_loss(seed));
-        manifest.internal.untested_parts.extend_from_slice(&self.built.system.not_covered);
+        manifest.internal.untested_parts = self.untested_by(seed);
         manifest.internal.has_apply_lines = self.offers("apply-lines");
         manifest.internal.silences = Some(Default::default());
         manifest.internal.quorum = Some(self.quorum(seed, nodes));

@@ -67,7 +67,7 @@ impl Prepared {
     /// What the system would have to declare to meet a need, if it does not.
     pub fn lacks(&self, need: Need) -> Option<String> {
         let system = &self.built.system;
-        let tolerated = |nodes| model::tolerated(&system.model, nodes).unwrap_or(0);
+        let tolerated = |nodes| model::tolerated(&system.model, nodes);
         let offers = |feature| self.offers(feature) || self.client_offers(feature);
 
         let (has, what) = match need {

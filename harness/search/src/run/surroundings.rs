@@ -6,7 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use cluster::host::environment::{BASIC, basic};
+use cluster::host::environment::{basic, standard};
 use cluster::host::machine;
 use cluster::manifest::Host;
 use cluster::system::{Portable, Relocation, cache, rebased};
@@ -94,7 +94,7 @@ impl Prepared {
             }
         };
         let differs = |name: &&str| is_own && current.env.get(*name) != recorded.env.get(*name);
-        let names = Vec::from_iter(BASIC.into_iter().filter(differs).filter(|it| is_usable(it)));
+        let names = Vec::from_iter(standard().filter(differs).filter(|it| is_usable(it)));
         for name in &names {
             host.env.remove(*name);
             host.env.extend(recorded.env.get(*name).map(|it| ((*name).to_owned(), it.clone())));

@@ -14,9 +14,8 @@ use results::{PartialSettings, RunVerdict, Settings};
 use serde::{Deserialize, Serialize};
 
 use crate::executor::frontend::Frontend;
+use crate::run::Vocabulary;
 use crate::run::resolve_for_search;
-use crate::soak::lifecycle::own_checks;
-use crate::soak::plan::Cell;
 
 /// The reference node's list.
 const REFERENCE: &str = include_str!("../../../../results/bugs/seeded.toml");
@@ -171,12 +170,7 @@ impl List {
             let given = [defaults.keys(), scenario.keys(), flags.keys()].concat();
             let scenario = resolved(scenario).map_err(|why| format!("{name}: {why}"))?;
             let ignore = ignore.unwrap_or_else(|| self.ignore.clone());
-            let own = own_checks(&[Cell {
-                name: String::new(),
-                scenario: scenario.clone(),
-                given: None,
-                directory: None,
-            }]);
+            let own = Vocabulary::of([&scenario]).checks;
             let pattern = FailurePattern { shown_by, may_violate: Vec::new(), contains };
             let ignored = ignore.iter().map(Signature::check);
             if let Some(unknown) = pattern.checks().chain(ignored).find(|it| !is_check(it, &own)) {

@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Error};
 use cluster::host::machine;
-use cluster::programs::OwnWorkload;
 use cluster::words::{plural, shown};
 use engine::driver::storage;
 use judge::signature::RACE;
@@ -51,14 +50,6 @@ pub struct Soak {
     pub pack: crate::pack::Scope,
     pub jobs: Option<u32>,
     pub shrink: Option<Duration>,
-}
-
-/// The names of the cells' custom workloads. Errors in their files are reported when the system is
-/// prepared.
-pub fn own_checks(cells: &[Cell]) -> Vec<String> {
-    let workloads = cells.iter().flat_map(|cell| cell.scenario.workload.split(','));
-    let paths = workloads.map(str::trim).filter(|name| OwnWorkload::is_path(name));
-    paths.filter_map(|path| OwnWorkload::load(path).ok()).map(|own| own.name).collect()
 }
 
 /// Builds each system once.

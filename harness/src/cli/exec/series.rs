@@ -55,7 +55,9 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         keeps_journal: arguments.repeat > 1,
     };
 
-    let known = match crate::cli::known::read(arguments.known.as_deref()) {
+    let known = crate::cli::known::read(arguments.known.as_deref());
+    let checked = |it| search::run::Vocabulary::default().check_known(&it).map(|()| it);
+    let known = match known.and_then(checked) {
         Ok(known) => known,
         Err(why) => return Ok(crate::cli::usage_error(&why)),
     };

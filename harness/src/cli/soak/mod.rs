@@ -14,9 +14,10 @@ use results::scenario::Mode;
 use results::{PartialSettings, Span, units};
 use search::executor::frontend::usage;
 use search::guide::{Request, Search, SearchPlan};
+use search::run::Vocabulary;
 use search::run::{resolve, resolve_for_search};
 use search::soak::criteria::Criteria;
-use search::soak::lifecycle::{Soak, alarms, bases, known_bugs, own_checks, systems};
+use search::soak::lifecycle::{Soak, alarms, bases, known_bugs, systems};
 use search::soak::plan::{self, Plan, Shard, Variation};
 use search::soak::reports;
 use search::soak::reports::summary::{State, Summary};
@@ -249,8 +250,10 @@ fn prepare(arguments: &Arguments, known: Known) -> Result<Soak, String> {
     let resolve = if limits.names().next().is_some() { resolve } else { resolve_for_search };
     let cells = plan::cells(&scenario, &arguments.vary, arguments.length, resolve)?;
 
-    for warning in known.warnings(cells.iter().map(|cell| cell.name.as_str()), &own_checks(&cells))
-    {
+    let mut vocabulary = Vocabulary::of(cells.iter().map(|cell| &cell.scenario));
+    vocabulary.labels.extend(cells.iter().flat_map(|it| it.name.split(' ')).map(str::to_owned));
+    vocabulary.check_known(&known)?;
+    for warning in known.warnings(cells.iter().map(|cell| cell.name.as_str()), &vocabulary.checks) {
         output::print_note(&warning);
     }
 

@@ -102,7 +102,7 @@ pub(crate) fn read(name: &str, params: &Map<String, Json>) -> Result<Option<Disk
     let errno = params.get("errno").map(|it| match it.as_str() {
         Some("EIO") => Ok(EIO),
         Some("ENOSPC") => Ok(ENOSPC),
-        _ => Err("`errno` must be \"EIO\" or \"ENOSPC\""),
+        _ => Err(format!("`errno` must be \"EIO\" or \"ENOSPC\", not {it}")),
     });
     let (skip, errno, once) = (skip.transpose()?, errno.transpose()?, flag("once")?);
     let sync_error = |(errno, drop_dirty)| DiskEffect::SyncError { errno, drop_dirty };

@@ -9,7 +9,7 @@ use crate::nemesis::targets::is_awake;
 use crate::nemesis::{FaultAction, FaultKind, Hooks, Need, Plan, Skip, View};
 
 /// The prefix of their fault names.
-const PREFIX: &str = "action-";
+pub const PREFIX: &str = "action-";
 
 /// The actions of all loaded systems.
 static DECLARED: Mutex<Vec<&'static FaultKind>> = Mutex::new(Vec::new());

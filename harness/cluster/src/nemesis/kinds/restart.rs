@@ -130,10 +130,6 @@ impl Restart {
             BACK => Restart::Switch { grace: grace()?, upgraded: false },
             _ => return Ok(None),
         };
-        let known = how.params().encode();
-        match params.keys().find(|key| !known.contains_key(*key)) {
-            Some(key) => Err(format!("unknown parameter `{key}`")),
-            None => Ok(Some(how)),
-        }
+        Ok(Some(how))
     }
 }

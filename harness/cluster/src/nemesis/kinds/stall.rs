@@ -82,9 +82,6 @@ pub(crate) fn params(bursts: Vec<Span>) -> FaultParams {
 }
 
 pub(crate) fn read(params: &Map<String, Json>) -> Result<Vec<Span>, String> {
-    if let Some(other) = params.keys().find(|key| *key != BURSTS) {
-        return Err(format!("a stall has no parameter `{other}`, only `{BURSTS}`"));
-    }
     let bursts = params.get(BURSTS).map_or(Ok(Vec::new()), Vec::deserialize);
     bursts.map_err(|error| format!("`{BURSTS}` must be a list of durations: {error}"))
 }

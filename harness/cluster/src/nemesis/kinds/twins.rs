@@ -124,12 +124,8 @@ impl Rounds {
     /// Decodes the rounds; `None` if `rounds` is missing.
     ///
     /// # Errors
-    /// A parameter is unknown or invalid.
+    /// A parameter is invalid.
     pub fn read(params: &Map<String, Json>) -> Result<Option<Rounds>, String> {
-        let known = [ROUNDS, EVERY, "effect", crate::nemesis::schedule::stage::STAGE];
-        if let Some(key) = params.keys().find(|key| !known.contains(&key.as_str())) {
-            return Err(format!("no parameter `{key}`: there are rounds, every, effect"));
-        }
         let effect = match params.get("effect").map(Json::as_str) {
             None | Some(Some("block")) => Effect::Block,
             Some(Some("cut")) => Effect::Cut,

@@ -19,6 +19,8 @@ use tracer::SiteWatch;
 
 pub use checker::families::Moment;
 
+use crate::system::observer;
+
 /// The moments of all families, without duplicates.
 pub fn all() -> impl Iterator<Item = &'static Moment> {
     let mut names = std::collections::BTreeSet::new();
@@ -213,7 +215,7 @@ impl Condition {
     /// Resolves the trigger's moment, and compiles it.
     ///
     /// # Errors
-    /// The moment is unknown, or the trigger names no event.
+    /// A name is unknown or misspelt, or the trigger names no event.
     pub fn new(trigger: &EventTrigger) -> Result<Condition, String> {
         let base = match &trigger.moment {
             None => trigger.clone(),
@@ -232,7 +234,10 @@ impl Condition {
             }
         };
         let event = match (base.trace, base.message) {
-            (Some(ev), _) => Pattern::Trace { ev, node: base.node, fields: base.fields },
+            (Some(ev), _) => {
+                check_names(&ev, &base.fields)?;
+                Pattern::Trace { ev, node: base.node, fields: base.fields }
+            }
             (None, Some(kind)) => {
                 let end = |end: &str| (end != "*").then(|| end.to_owned());
                 let link = base.link.as_deref().and_then(Link::parse);
@@ -309,6 +314,19 @@ impl Condition {
             _ => false,
         }
     }
+}
+
+/// Refuses misspellings in a trigger on a trace event. Nodes may write further events and fields.
+fn check_names(event: &str, fields: &Map<String, Json>) -> Result<(), String> {
+    const PREDICATES: [&str; 5] = ["min", "max", "min_length", "not", "set"];
+
+    spelling::refuse_typo("event", event, observer::events())?;
+    for (field, expected) in fields {
+        observer::check_field(event, field, expected.get("not").unwrap_or(expected))?;
+        let mut predicates = expected.as_object().into_iter().flat_map(Map::keys);
+        predicates.try_for_each(|it| spelling::require("predicate", it, PREDICATES, ""))?;
+    }
+    Ok(())
 }
 
 /// Whether a field equals `expected`, or satisfies its predicates: `min`, `max`, `min_length`,

@@ -36,7 +36,8 @@ pub fn asked(params: &Map<String, Json>) -> Option<NodeId> {
 pub fn check(script: &ScriptedFault, nodes: &[NodeId]) -> Result<(), String> {
     let is_known = asked(&script.params).is_some_and(|node| nodes.contains(&node));
     if script.params.contains_key(ASK) && !(is_known && script.kind.starts_with("membership-")) {
-        return Err("`ask` needs a membership fault and the id of a node".into());
+        let asked = &script.params[ASK];
+        return Err(format!("`ask` needs a membership fault and the id of a node, not {asked}"));
     }
     let Some(stage) = script.params.get(STAGE) else { return Ok(()) };
     if script.lasts.is_none() || script.when.is_some() {

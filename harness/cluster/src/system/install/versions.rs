@@ -3,6 +3,9 @@
 
 use crate::system::{System, SystemError};
 
+/// Stands for the version in the `{cache_dir}` of a system that has none.
+pub(crate) const UNVERSIONED: &str = "unversioned";
+
 /// The numeric components of a version string, for ordering.
 pub(crate) fn numbers(version: &str) -> Vec<u64> {
     version.split(|it: char| !it.is_ascii_digit()).filter_map(|it| it.parse().ok()).collect()
@@ -20,16 +23,16 @@ pub(crate) fn release(version: &str) -> Vec<u64> {
 }
 
 impl System {
-    /// Whether the system's version is `since` or later.
+    /// Whether the system's version is `since` or later, also after its upgrade.
     pub fn is_at_least(&self, since: &str) -> bool {
         self.version.as_ref().is_some_and(|version| release(since) <= release(version))
+            && self.upgrade.as_ref().is_none_or(|it| it.system.is_at_least(since))
     }
 
     /// Whether `{cache_dir}` of the system's version contains this file.
     pub fn has_built(&self, file: &str) -> bool {
-        self.version
-            .iter()
-            .any(|it| crate::system::cache::folder(&self.name, it).join(file).exists())
+        let version = self.version.as_deref().unwrap_or(UNVERSIONED);
+        crate::system::cache::folder(&self.name, version).join(file).exists()
     }
 
     /// Selects the version `chosen`, by default the file's own, and applies `env_since`.

@@ -102,7 +102,8 @@ impl Places {
             self.set("confirmations", promised.depth.to_string());
             self.set("block_interval_ms", promised.block_interval.as_millis().to_string());
         }
-        let version = system.version.as_deref().unwrap_or("unversioned");
+        let version =
+            system.version.as_deref().unwrap_or(crate::system::install::versions::UNVERSIONED);
         self.set(
             "cache_dir",
             self.relocation.cache_folder(&system.name, version).display().to_string(),

@@ -9,12 +9,10 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use crate::host::command::finish_within;
+use crate::host::environment;
 use crate::system::{Places, System, cache, files_of, fill, split_version};
 
 const STANDARD_PATH: [&str; 3] = ["/usr/local/bin", "/usr/bin", "/bin"];
-
-/// The variables that an installed program may need in order to start.
-const OF_INSTALLATIONS: [&str; 2] = ["JAVA_HOME", "LD_LIBRARY_PATH"];
 
 /// What replaces the host's paths and the inherited variables.
 #[derive(Clone, Debug)]
@@ -38,8 +36,9 @@ impl Portable {
             let found = if program == "python3" { PYTHON.clone()? } else { found };
             path.push(found.parent().filter(|it| !it.ends_with("shims"))?.display().to_string());
         }
-        let inherited = OF_INSTALLATIONS.into_iter().filter(|_| !path.is_empty());
-        let inherited = inherited.filter_map(|it| Some((it, std::env::var(it).ok()?)));
+        // An installed program may need them in order to start.
+        let inherited = environment::of_runtimes().filter(|_| !path.is_empty());
+        let inherited = inherited.filter_map(|it| Some((it, environment::value(it)?)));
         let mut env = Vec::from_iter(inherited);
         path.extend(STANDARD_PATH.map(str::to_owned));
         env.extend([("PATH", path.join(":")), ("HOME", "/tmp".into()), ("LANG", "C.UTF-8".into())]);

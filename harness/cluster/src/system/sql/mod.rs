@@ -120,8 +120,10 @@ impl System {
             "`client.sql.run` has no `{ip}` or `{ports.NAME}`: use `{node}`, and the port's number"
         } else if option.is_some_and(|it| !it.draw.is_empty()) {
             "the option in `client.sql.isolation` cannot have a `draw` list, because it selects the check"
-        } else if !sql.replicas.iter().all(|it| serving.contains(&it)) {
-            "`client.sql.replicas` must name roles or services that take clients"
+        } else if let Some(name) = sql.replicas.iter().find(|it| !serving.contains(it)) {
+            &format!(
+                "`client.sql.replicas` must name roles or services that take clients, not `{name}`"
+            )
         } else if !serving.is_empty() && serving.iter().all(|it| sql.replicas.contains(it)) {
             "`client.sql.replicas` leaves no node for writes"
         } else if !sql.rolled_back.iter().all(is_code) {

@@ -25,8 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 pub struct Action {
     /// A one-sentence description.
     pub summary: String,
-    /// The first version that supports the action. If set, all nodes must run the system's own
-    /// build.
+    /// The first version that supports the action. A `--binary` has the version of `--system`.
     pub since: Option<String>,
     /// A file in `{cache_dir}` that the action needs, and that `build` may not have produced.
     pub tool: Option<String>,
@@ -147,6 +146,16 @@ impl Action {
     }
 
     fn mistake(&self, system: &System) -> Option<String> {
+        if let Some(since) = &self.since {
+            if !since.trim_prefix('v').starts_with(|it: char| it.is_ascii_digit()) {
+                return Some(format!(
+                    "has `since = {since:?}`: expected a version such as \"3.7\""
+                ));
+            }
+            if system.version.is_none() {
+                return Some("has `since`, which needs a `version`".to_owned());
+            }
+        }
         if !self.is_described() {
             let Action { summary, since, tool, .. } = self.clone();
             let is_for_program = !summary.is_empty()

@@ -6,33 +6,53 @@
 
 use checker::families::{self, Failures, Family, Progress};
 pub use results::manifest::SystemModel as Model;
+use results::scenario::NODES_MAX;
+use results::spelling;
 
 const PRECEDENCE: &[[char; 2]] = &[['+', '-'], ['*', '/']];
 
 /// Bounds the parser's recursion.
 const FORMULA_BYTES_MAX: usize = 100;
 
-/// Evaluates `tolerates` for a cluster size. `None` unless it is a formula of `n`, integers,
-/// `+ - * /` and parentheses whose value lies in `0..=n`.
-pub fn tolerated_failures(formula: &str, nodes: u32) -> Option<u32> {
+/// Checks that `family` and `tolerates` have a meaning. Otherwise the faults that depend on them
+/// would be missing.
+pub(crate) fn validate(model: &Model) -> Result<(), String> {
+    let known = families::ALL.iter().map(|it| it.name).chain(["none"]);
+    spelling::require("`model.family`", &model.family, known, "`whitewater list families`")?;
+
+    let sizes = || 1..=i64::from(NODES_MAX);
+    let value = |n| evaluate(&model.tolerates, n);
+    let is_formula = sizes().all(|n| value(n).is_some());
+    let is_possible = sizes().any(|n| value(n).is_some_and(|it| (0..=n).contains(&it)));
+    (is_formula && is_possible).ok_or_else(|| {
+        format!(
+            "`model.tolerates` is {:?}: expected a formula of `n` such as \"(n-1)/2\", with a value from 0 to n",
+            model.tolerates
+        )
+    })
+}
+
+/// The value of a formula of `n`, integers, `+ - * /` and parentheses.
+fn evaluate(formula: &str, n: i64) -> Option<i64> {
     let mut rest = Some(formula).filter(|formula| formula.len() <= FORMULA_BYTES_MAX)?;
-    let value = expression(&mut rest, nodes.into(), PRECEDENCE)?;
-    u32::try_from(value).ok().filter(|value| rest.is_empty() && *value <= nodes)
+    expression(&mut rest, n, PRECEDENCE).filter(|_| rest.is_empty())
 }
 
 /// How many nodes may fail: `tolerates`, capped in a Byzantine family so that a quorum remains.
-pub fn tolerated(model: &Model, nodes: u32) -> Option<u32> {
-    let declared = tolerated_failures(&model.tolerates, nodes)?;
+pub fn tolerated(model: &Model, nodes: u32) -> u32 {
+    // A formula such as "n-2" may be out of range for a small cluster.
+    let declared = evaluate(&model.tolerates, nodes.into()).unwrap_or(0);
+    let declared = declared.clamp(0, nodes.into()) as u32;
     let quorum =
         families::by_name(&model.family).and_then(|it| byzantine_quorum(it, nodes as usize));
-    Some(declared.min(nodes.saturating_sub(quorum.unwrap_or(0) as u32)))
+    declared.min(nodes.saturating_sub(quorum.unwrap_or(0) as u32))
 }
 
 /// How many Byzantine nodes are within the model: none in a crash family.
 pub fn tolerated_byzantine(model: &Model, nodes: u32) -> u32 {
     match families::by_name(&model.family) {
         Some(family) if family.failures == Failures::Crash => 0,
-        _ => tolerated(model, nodes).unwrap_or(0),
+        _ => tolerated(model, nodes),
     }
 }
 
@@ -41,26 +61,6 @@ pub fn byzantine_quorum(family: &Family, members: usize) -> Option<usize> {
     let has_one =
         family.failures == Failures::Byzantine && family.progress != Progress::Convergence;
     has_one.then(|| (family.quorum)(members as u64) as usize)
-}
-
-/// Warnings about values that are accepted but have no meaning.
-pub fn warnings(model: &Model, nodes: u32) -> Vec<String> {
-    let Model { family, tolerates, .. } = model;
-    let mut warnings = Vec::new();
-    if family != "none" && families::by_name(family).is_none() {
-        warnings.push(format!(
-            "unknown `family` {family:?} (known: {}, none): random faults use no event triggers, and \
-             traces are judged as Raft's",
-            families::ALL.iter().map(|family| family.name).collect::<Vec<_>>().join(", ")
-        ));
-    }
-    if tolerated_failures(tolerates, nodes).is_none() {
-        warnings.push(format!(
-            "ignoring `tolerates` {tolerates:?}: expected a formula such as \"(n-1)/2\" with a \
-             value from 0 to n = {nodes}"
-        ));
-    }
-    warnings
 }
 
 /// Recursive descent over `levels` of operators, lowest precedence first.
@@ -104,13 +104,24 @@ mod tests {
     #[test]
     fn formulas_follow_integer_arithmetic() {
         for (formula, value) in [("(n-1)/2", 3), (" ( n - 1 ) / 3 ", 2), ("n-2*2-1", 2), ("0", 0)] {
-            assert_eq!(tolerated_failures(formula, 7), Some(value), "{formula}");
+            assert_eq!(evaluate(formula, 7), Some(value), "{formula}");
         }
-        for formula in ["banana", "", "n+1", "0-1", "n/0", "(n", "1 1", &"(".repeat(100_000)] {
-            assert_eq!(tolerated_failures(formula, 7), None, "{formula}");
+    }
+
+    fn model(tolerates: &str) -> Model {
+        Model { tolerates: tolerates.to_owned(), ..crate::testing::system("").unwrap().model }
+    }
+
+    #[test]
+    fn a_formula_without_a_meaning_is_refused() {
+        let deep = "(".repeat(100_000);
+        for formula in ["(N-1)/3", "", "n+1", "0-1", "n/0", "n/(n-1)", "(n", "1 1", &deep] {
+            assert!(validate(&model(formula)).is_err(), "{formula}");
         }
+        assert_eq!(validate(&model("n-2")), Ok(()));
+        assert_eq!([1, 5].map(|nodes| tolerated(&model("n-2"), nodes)), [0, 3]);
         proptest::proptest!(|(formula in "[-n0-9+*/() é]{0,40}")| {
-            assert!(tolerated_failures(&formula, 7) <= Some(7));
+            assert!(tolerated(&model(&formula), 7) <= 7);
         });
     }
 }

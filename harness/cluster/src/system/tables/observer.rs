@@ -6,12 +6,16 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use protocol::trace;
 use regex_lite::Regex;
-use results::Span;
+use results::{Span, spelling};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json};
 
 use crate::net::{Ports, Protocol};
+
+/// The events that only partial traces have.
+const PARTIAL_EVENTS: [&str; 3] = ["ballot", "current", "fresh"];
 
 /// The state lines, log patterns and decoder that turn a server's output into trace events.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -130,16 +134,38 @@ pub struct Decoder {
 
 /// Refuses a misspelt event type, which no invariant would judge.
 pub fn check_event(event: &str) -> Result<(), String> {
-    const RAFT: &str = "start, hard, vote, step, leader, append, trunc, synced, ack, commit, apply, read, snap, cfg, ballot, current, fresh, assert";
-    let mut others = checker::families::ALL.iter().flat_map(|family| family.event_kinds());
-    let is_known = RAFT.split(", ").any(|it| it == event) || others.any(|it| it.name == event);
-    match is_known || event.starts_with("x-") {
-        true => Ok(()),
-        false => Err(format!(
-            "unknown event `{event}`: there are {RAFT}, those of other families (whitewater list \
-             families), and custom `x-NAME`"
-        )),
+    if event.starts_with("x-") {
+        return Ok(());
     }
+    let source =
+        "node/protocol/PROTOCOL.md and `whitewater list families`; a custom event is `x-NAME`";
+    spelling::require("event", event, events(), source)
+}
+
+/// The events of all families.
+pub fn events() -> impl Iterator<Item = &'static str> {
+    let others = checker::families::ALL.iter().flat_map(|family| family.event_kinds());
+    let raft = trace::EVENTS.iter().map(|(name, _)| *name).chain(PARTIAL_EVENTS);
+    raft.chain(others.map(|it| it.name))
+}
+
+/// Refuses a misspelt field of an event of Raft, or a misspelt value of it. Events may have further ones.
+pub fn check_field(event: &str, field: &str, value: &Json) -> Result<(), String> {
+    let Some((_, fields)) = trace::EVENTS.iter().find(|(name, _)| *name == event) else {
+        return Ok(());
+    };
+    let stored = fields.iter().map(|it| if *it == "matched" { "match" } else { it });
+    spelling::refuse_typo(&format!("field of `{event}`"), field, stored.chain(["term", "group"]))?;
+
+    let values: &[&str] = match (event, field) {
+        ("step", "role") => &["leader", "follower", "candidate"],
+        ("snap", "op") => &["take", "send", "install"],
+        ("read", "mode") => &["index", "lease", "log"],
+        ("assert", "kind") => &["always", "sometimes", "unreachable"],
+        _ => &[],
+    };
+    let what = format!("`{field}` of `{event}`");
+    value.as_str().map_or(Ok(()), |it| spelling::refuse_typo(&what, it, values.iter().copied()))
 }
 
 fn half_a_minute() -> Span {
@@ -195,6 +221,7 @@ impl Observers {
         for (number, pattern) in (1..).zip(&self.log) {
             let event = &pattern.event;
             check_event(event)?;
+            pattern.fields.iter().try_for_each(|(name, value)| check_field(event, name, value))?;
             pattern.validate().map_err(|why| format!("log pattern {number} (`{event}`) {why}"))?;
         }
         if self.library.is_some() && (self.state_lines || self.decoder.is_some()) {

@@ -71,6 +71,16 @@ impl Options {
         Ok(())
     }
 
+    /// Refuses a misspelling of a value that an option lists. A server may take others too.
+    pub(crate) fn refuse_typos(&self, given: &Values) -> Result<(), String> {
+        for (name, option) in &self.0 {
+            let Some(value) = given.get(name).and_then(Json::as_str) else { continue };
+            let listed = option.draw.iter().chain([&option.default]).filter_map(Json::as_str);
+            spelling::refuse_typo(&format!("value of `{name}`"), value, listed)?;
+        }
+        Ok(())
+    }
+
     /// Resolves each option: the given value, else a drawn one, else the default.
     pub fn settle(&self, given: &Values, seed: u64, draws: Draws) -> Values {
         let settle = |(name, option): (&String, &NodeOption)| {

@@ -124,7 +124,8 @@ impl System {
             ("pauses", &promises.pauses),
         ] {
             if let Some(Conditional::With(values)) = promise {
-                let checked = Options::of(self, None).check(values);
+                let options = Options::of(self, None);
+                let checked = options.check(values).and_then(|()| options.refuse_typos(values));
                 checked.map_err(|why| format!("`promises.{key}`: {why}"))?;
             }
         }

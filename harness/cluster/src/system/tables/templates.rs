@@ -32,10 +32,9 @@ pub struct Join {
 }
 
 /// A value of `[files]`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(untagged, deny_unknown_fields)]
-#[serde(expecting = "expected a string, or a table such as { text = \"...\", once = true }")]
 pub enum FileTemplate {
     Text(String),
     Table {
@@ -45,6 +44,27 @@ pub enum FileTemplate {
         #[serde(default)]
         once: bool,
     },
+}
+
+// The error of an untagged enum would not name a misspelt key.
+impl<'de> Deserialize<'de> for FileTemplate {
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<FileTemplate, D::Error> {
+        #[derive(Deserialize)]
+        #[serde(deny_unknown_fields)]
+        #[serde(expecting = "a string, or a table such as { text = \"...\", once = true }")]
+        struct Table {
+            text: String,
+            #[serde(default)]
+            once: bool,
+        }
+
+        match serde_json::Value::deserialize(from)? {
+            serde_json::Value::String(text) => Ok(FileTemplate::Text(text)),
+            other => Table::deserialize(other)
+                .map(|Table { text, once }| FileTemplate::Table { text, once })
+                .map_err(serde::de::Error::custom),
+        }
+    }
 }
 
 impl FileTemplate {

@@ -195,9 +195,17 @@ fn every_finding_must_have_the_text_and_the_steps_of_an_entry() {
 }
 
 #[test]
-fn an_earlier_entry_may_need_a_poll() {
-    let text = "[[failure]]\nsignature = 'a'\nneeds.operations = ['send', 'poll']\nreason = 'r'\nuntil = 2099-01-01";
-    let known = Known::parse(text, Path::new("known.toml")).unwrap();
+fn a_needed_operation_is_ignored_only_if_it_is_a_read_beside_a_write() {
+    const NAMES: [&str; 5] = ["send", "take", "poll", "list", "get"];
+    let some_names = || proptest::sample::subsequence(&NAMES[..], 0..=NAMES.len());
 
-    assert_eq!(known.failure[0].needs.operations, ["send"]);
+    proptest::proptest!(|(needed in some_names(), reads in some_names(), done in some_names())| {
+        let writes = |all: &[&'static str]| Vec::from_iter(all.iter().copied().filter(|it| !reads.contains(it)));
+        let found = StoredFinding { reads: reads.iter().copied().collect(), ..finding("a", &writes(&done).join(", ")) };
+        let known = crate::testing::entries(&[&format!("signature = 'a'\nneeds.operations = {needed:?}")]);
+
+        let has_all_writes = writes(&needed).iter().all(|it| done.contains(it));
+        let needs_only_reads = writes(&needed).is_empty() && !needed.is_empty();
+        assert_eq!(known.identify(&found, "").is_known(), has_all_writes && !needs_only_reads);
+    });
 }

@@ -566,6 +566,10 @@ impl<D> Scheduler<'_, D> {
                 _ => Ok(()),
             });
             let logged = logged.and_then(|()| {
+                let untested = self.setup.prepared[record.cell].untested();
+                untested
+                    .iter()
+                    .try_for_each(|it| self.store.log_caveat(&format!("not covered: {it}")))?;
                 let base = self.setup.bases.get(record.cell);
                 base.iter()
                     .flat_map(|it| it.caveats())

@@ -1,0 +1,55 @@
+//! Checks the keys of a system file whose values are names from a fixed list.
+//!
+//! An unknown name would switch off whatever the right one switches on, and the run would pass.
+
+use protocol::describe::FEATURES;
+use results::spelling::{refuse_typo, require};
+
+use super::tables::observer::check_event;
+use super::{Http, System, model};
+
+const MODES: [&str; 3] = ["tcp", "stdio", "lockstep"];
+
+const CLIENT_FEATURES: [&str; 9] = [
+    "after-start",
+    "local-read",
+    "membership",
+    "reused-versions",
+    "setup",
+    "status",
+    "transfer",
+    "upgrade",
+    "versioned-read",
+];
+
+/// A custom workload may send further requests, and a server may define further methods.
+const HTTP_REQUESTS: [&str; 5] = ["read", "write", "cas", "setup", "local_read"];
+const HTTP_METHODS: [&str; 6] = ["GET", "HEAD", "PUT", "POST", "PATCH", "DELETE"];
+
+const MANUAL: &str = "docs/reference/system-files.md";
+
+impl System {
+    pub(super) fn validate_names(&self) -> Result<(), String> {
+        model::validate(&self.model)?;
+        self.modes.iter().try_for_each(|it| require("mode", it, MODES, MANUAL))?;
+        self.trace_events.iter().try_for_each(|it| check_event(it))?;
+        for feature in self.features.iter().flatten() {
+            require("feature of nodes", feature, FEATURES, "node/protocol/PROTOCOL.md")?;
+        }
+
+        let Some(client) = &self.client else { return Ok(()) };
+        for feature in &client.features {
+            require("feature of clients", feature, CLIENT_FEATURES, MANUAL)?;
+        }
+        client.http.iter().try_for_each(validate_http)
+    }
+}
+
+fn validate_http(Http(exchanges): &Http) -> Result<(), String> {
+    for (request, exchange) in exchanges {
+        let absent = HTTP_REQUESTS.into_iter().filter(|it| !exchanges.contains_key(*it));
+        refuse_typo("request in `client.http`", request, absent.chain(["local-read"]))?;
+        refuse_typo("HTTP method", &exchange.method, HTTP_METHODS)?;
+    }
+    Ok(())
+}
