@@ -98,7 +98,8 @@ func (c *copier) copyPackage(directory string) string {
 	name := filepath.Base(directory)
 	place, err := filepath.Rel(c.root, directory)
 	if err != nil || strings.HasPrefix(place, "..") || strings.HasPrefix(place, "vendor/") || place == "." {
-		place = filepath.Join("imported", strings.TrimLeft(place, "./"), name)
+		// Go forbids an import path with a directory `vendor`.
+		place = filepath.Join("imported", strings.TrimLeft(strings.TrimPrefix(place, "vendor/"), "./"), name)
 	}
 	// A directory's name may have characters that an import path cannot.
 	place = regexp.MustCompile(`[^\w/-]`).ReplaceAllString(place, "_")

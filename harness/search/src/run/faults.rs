@@ -4,6 +4,8 @@
 //! of faults therefore yields only the tolerated kinds, whereas a kind that the user names is
 //! selected whenever it is supported.
 
+pub(super) mod script;
+
 use std::collections::BTreeMap;
 
 use checker::families::{Failures, Progress};
@@ -25,7 +27,7 @@ use results::script::ScriptedFault;
 
 use super::availability::has_quiet_times;
 use super::byzantine::{self, Quota};
-use super::{Prepared, UsageError, script};
+use super::{Prepared, UsageError};
 
 /// The faults of a run.
 pub struct Faults {
@@ -339,7 +341,7 @@ pub fn clock_errors_max(scenario: &Settings, system: &System) -> BTreeMap<&'stat
 
 /// The promise that the fault relies on and the system does not make. `is_bounded` says whether the
 /// fault keeps clocks within the system's declared bound, if there is one.
-pub(super) fn broken(
+fn broken(
     kind: &FaultKind,
     is_bounded: bool,
     scenario: &Settings,
@@ -386,7 +388,7 @@ fn key_of(assumption: Assumption, mode: Mode, system: &System) -> &'static str {
 }
 
 /// Refuses a message fault on a byte stream, which has no messages to drop.
-pub(super) fn refuse_stream(
+fn refuse_stream(
     kind: &FaultKind,
     assumption: Assumption,
     system: &System,

@@ -31,7 +31,6 @@ mod provenance;
 mod recorded;
 mod repetitions;
 mod same_image;
-mod script;
 mod service_names;
 mod setup;
 mod situation;

@@ -14,11 +14,11 @@ use workloads::Operation;
 
 use super::availability::has_quiet_times;
 use super::built::{Built, check_mode};
-use super::faults::{self, Faults};
+use super::faults::{self, Faults, script};
 use super::links::Links;
 use super::vocabulary::Vocabulary;
 use super::workloads::Workloads;
-use super::{Hooks, SetupError, UsageError, maelstrom, profile, script, service_names};
+use super::{Hooks, SetupError, UsageError, maelstrom, profile, service_names};
 
 /// A scenario whose names are validated, and whose system is built.
 pub struct Prepared {

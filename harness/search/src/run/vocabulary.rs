@@ -158,3 +158,35 @@ impl Vocabulary {
         refuse_typo("label", key, KEYS.iter().copied().chain(["test", "cluster"]))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use judge::testing::entries;
+
+    use super::*;
+
+    fn refusal(workload: &str, keys: &str) -> Option<String> {
+        let scenario = Settings { workload: workload.to_owned(), ..Settings::default() };
+        Vocabulary::of([&scenario]).check_known(&entries(&[keys])).err()
+    }
+
+    #[test]
+    fn an_entry_that_needs_only_reads_is_refused() {
+        let needs = |names| format!("signature = 'liveness'\nneeds.operations = {names}");
+        assert!(refusal("register", &needs("['read']")).unwrap().contains("needs `read`"));
+        assert_eq!(refusal("register", &needs("['write', 'read']")), None);
+    }
+
+    #[test]
+    fn a_custom_workload_may_resemble_a_built_in_check() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("streams.toml");
+        std::fs::write(&path, "name = 'streams'\ngenerator = ['true']\nchecker = ['true']")
+            .unwrap();
+
+        let entry = "signature = 'streams: lost'";
+        assert!(refusal("register", entry).unwrap().contains("did you mean `stream`?"));
+        assert_eq!(refusal(path.to_str().unwrap(), entry), None);
+        assert_eq!(refusal("register", "signature = 'tickets: lost'"), None, "of another system");
+    }
+}

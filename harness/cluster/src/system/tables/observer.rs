@@ -14,8 +14,13 @@ use serde_json::{Map, Value as Json};
 
 use crate::net::{Ports, Protocol};
 
-/// The events that only partial traces have.
-const PARTIAL_EVENTS: [&str; 3] = ["ballot", "current", "fresh"];
+/// The events of Raft beside those of a complete trace, with their fields.
+const OTHER_EVENTS: [(&str, &[&str]); 4] = [
+    ("assert", &["kind", "name", "holds", "location", "details", "hit"]),
+    ("ballot", &["voter"]),
+    ("current", &["vote"]),
+    ("fresh", &[]),
+];
 
 /// The state lines, log patterns and decoder that turn a server's output into trace events.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -145,13 +150,15 @@ pub fn check_event(event: &str) -> Result<(), String> {
 /// The events of all families.
 pub fn events() -> impl Iterator<Item = &'static str> {
     let others = checker::families::ALL.iter().flat_map(|family| family.event_kinds());
-    let raft = trace::EVENTS.iter().map(|(name, _)| *name).chain(PARTIAL_EVENTS);
+    let raft = trace::EVENTS.iter().chain(&OTHER_EVENTS).map(|(name, _)| *name);
     raft.chain(others.map(|it| it.name))
 }
 
 /// Refuses a misspelt field of an event of Raft, or a misspelt value of it. Events may have further ones.
 pub fn check_field(event: &str, field: &str, value: &Json) -> Result<(), String> {
-    let Some((_, fields)) = trace::EVENTS.iter().find(|(name, _)| *name == event) else {
+    let Some((_, fields)) =
+        trace::EVENTS.iter().chain(&OTHER_EVENTS).find(|(name, _)| *name == event)
+    else {
         return Ok(());
     };
     let stored = fields.iter().map(|it| if *it == "matched" { "match" } else { it });

@@ -219,7 +219,7 @@ mod tests {
     #[test]
     fn a_misspelt_key_of_a_file_is_refused() {
         let error = crate::system::tests::parse("[files]\na = { text = \"\", onec = true }");
-        assert!(error.unwrap_err().to_string().contains("once = true"));
+        assert!(error.unwrap_err().to_string().contains("`onec`: did you mean `once`?"));
     }
 
     #[test]

@@ -149,7 +149,6 @@ fn an_invalid_entry_is_rejected_with_its_line() {
         ("only =", "needs =", "a table with `faults` and `operations`"),
         ("only =", "needs.faults = ['kill']\nonly =", "need a `signature`"),
         ("only =", "signature = 'a'\nneeds.faults = ['any restrat']\nonly =", "`any restrat`"),
-        ("only =", "signature = 'a'\nneeds.operations = ['read']\nonly =", "needs `read`"),
         ("only =", "signature = 'a'\nrate = 50\nonly =", "from 0 to 1"),
         ("\"linearizable\", \"liveness\"", "", "names no checks"),
     ] {

@@ -16,9 +16,9 @@ use results::script::{EventTrigger, ScriptedFault, ScriptedOp};
 use results::spelling;
 use workloads::Operation;
 
-use super::UsageError;
-use super::byzantine::Quota;
-use super::faults::{broken, check_fault, offers, refuse_stream};
+use super::{broken, check_fault, offers, refuse_stream};
+use crate::run::UsageError;
+use crate::run::byzantine::Quota;
 
 /// The names that stand for the nodes of the event that fired a trigger.
 const OF_EVENT: [&str; 3] = ["@node", "@src", "@dest"];
