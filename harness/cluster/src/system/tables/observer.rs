@@ -14,8 +14,9 @@ use serde_json::{Map, Value as Json};
 
 use crate::net::{Ports, Protocol};
 
-/// The events of Raft beside those of a complete trace, with their fields.
-const OTHER_EVENTS: [(&str, &[&str]); 4] = [
+/// The events of Raft that `trace::EVENTS` lacks, with their fields.
+const OTHER_EVENTS: [(&str, &[&str]); 5] = [
+    ("ack", &["idx", "to"]),
     ("assert", &["kind", "name", "holds", "location", "details", "hit"]),
     ("ballot", &["voter"]),
     ("current", &["vote"]),
@@ -304,5 +305,21 @@ impl LogPattern {
         } else {
             Ok(())
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_event_of_the_protocol_is_known() {
+        let protocol = include_str!("../../../../../node/protocol/PROTOCOL.md");
+        let tables = protocol.split("\n| `ev` | further fields").skip(1);
+        let rows = tables.flat_map(|it| it.lines().skip(2).take_while(|it| it.starts_with('|')));
+        let documented = Vec::from_iter(rows.filter_map(|row| row.split('`').nth(1)));
+
+        assert!(documented.len() >= trace::EVENTS.len());
+        documented.into_iter().try_for_each(check_event).unwrap();
     }
 }
