@@ -155,6 +155,9 @@ pub fn main(arguments: &Arguments) -> u8 {
         level: rules.level,
     };
     let mut judged = judge_all(&found.subjects, &rules, options, &known);
+    if let Err(why) = check_known(&found.subjects, &judged, &known) {
+        return usage_error(&why);
+    }
     let worst = Overall::worst(remainders(&found.subjects, &judged, &known));
     if is_both {
         join_verdicts(&mut found.subjects, &mut judged);
@@ -205,6 +208,16 @@ pub fn main(arguments: &Arguments) -> u8 {
         (_, true) | (None, _) => exit_code::USAGE,
         (Some(worst), false) => worst.exit_code(),
     }
+}
+
+/// Refuses misspelt names in the known failures. Only the verdicts tell which custom names exist.
+fn check_known(subjects: &[Subject], judged: &[Judged], known: &Known) -> Result<(), String> {
+    let mut vocabulary = search::run::Vocabulary::default();
+    for (subject, verdict) in subjects.iter().zip(judged).filter(|_| !known.failure.is_empty()) {
+        let run = if let Subject::Run(run) = subject { Some(run) } else { None };
+        verdict.iter().for_each(|it| vocabulary.add_judged(it, run));
+    }
+    vocabulary.check_known(known)
 }
 
 /// What each verdict amounts to without its known failures.

@@ -180,3 +180,43 @@ fn the_written_file_accepts_a_night_and_a_return_after_a_fix_in_a_library_is_red
     scene.whitewater("soak merge night/latest --out .").expect(VIOLATION);
     assert_eq!(shell(&scene, "cat known.toml"), own);
 }
+
+#[test]
+#[ignore = "second tier"]
+fn each_command_refuses_a_misspelt_check_and_a_removed_heuristic() {
+    let scene = Scene::new("known-misspelt");
+    scene.file(
+        "known.toml",
+        "[[failure]]\nsignature = 'linearisable'\nreason = 'r'\nuntil = 2999-01-01\n",
+    );
+    scene.file("tests/a.toml", "mode = 'lockstep'\nseed = 1\nmark = 'must-stay-fixed'\n");
+    let write =
+        |kind| format!("{{\"process\":0,\"type\":\"{kind}\",\"f\":\"write\",\"value\":1}}\n");
+    scene.file("history.jsonl", ["invoke", "ok"].map(write).concat());
+
+    let commands = [
+        "check history.jsonl",
+        "reproduce history.jsonl",
+        "soak --runs 1",
+        "run --regressions tests",
+        "conform raft",
+    ];
+    for command in commands {
+        let done = scene.whitewater(&format!("{command} --known known.toml"));
+        assert!(
+            done.expect(results::exit_code::USAGE).words().contains("`linearisable`"),
+            "{command}"
+        );
+    }
+
+    scene.file("old.toml", "heuristics = ['no-feedback']");
+    for command in [
+        "run old.toml",
+        "run --heuristics feedback",
+        "soak --heuristics no-feedback",
+        "score --ablate feedback",
+    ] {
+        let done = scene.whitewater(command).expect(results::exit_code::USAGE);
+        assert!(done.words().contains("no heuristic called `feedback`"), "{done}");
+    }
+}

@@ -204,7 +204,10 @@ pub struct System {
     /// Administrative operations that the nemesis can request.
     #[serde(default)]
     pub action: BTreeMap<String, Action>,
-    /// This system's defaults for scenario settings, except `gst`.
+    /// The actions that were removed, because they cannot run beside test commands.
+    #[serde(skip)]
+    pub actions_for_workloads: Vec<String>,
+    /// This system's defaults for scenario settings, except scripts, expectations and `gst`.
     #[serde(default)]
     pub defaults: Option<Box<PartialSettings>>,
     /// Overrides `defaults` in `soak` and `score`.
@@ -439,11 +442,14 @@ impl System {
             )));
         }
 
-        // A recorded scenario stores `gst` as a `[[fault]]`. If `gst` were also a default, a replay
-        // would inject that fault twice.
-        if system.defaults.iter().chain(&system.search_defaults).any(|it| it.gst.is_some()) {
+        // Scripts and expectations belong to one scenario. A recorded one stores `gst` as a `[[fault]]`,
+        // so a replay would inject that fault twice.
+        let mut defaults =
+            system.defaults.iter().chain(&system.search_defaults).flat_map(|it| it.keys());
+        if let Some(key) = defaults.find(|it| ["gst", "fault", "op", "expect", "mark"].contains(it))
+        {
             return Err(SystemError::Malformed(format!(
-                "{origin}: `gst` cannot be a default: give it in a scenario, or as --gst"
+                "{origin}: `{key}` cannot be a default: give it in a scenario"
             )));
         }
 
@@ -646,7 +652,9 @@ mod tests {
     pub(super) use crate::testing::system as parse;
 
     #[test]
-    fn gst_is_refused_as_a_default() {
+    fn gst_and_scripts_are_refused_as_defaults() {
+        let script = parse("defaults.fault = [{ kind = 'kill-one' }]");
+        assert!(script.unwrap_err().to_string().contains("`fault`"));
         assert!(parse("defaults.gst = '1s'").unwrap_err().to_string().contains("`gst`"));
     }
 

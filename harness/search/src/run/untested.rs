@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use cluster::host::environment::{self, PASS_VARIABLE};
 use cluster::nemesis::kinds::operators;
-use cluster::nemesis::{FaultKind, Need};
+use cluster::nemesis::{self, FaultKind, Need};
 use protocol::launch::Disk;
 use results::Settings;
 
@@ -54,6 +54,18 @@ impl Prepared {
         for (kind, why) in self.faults.omitted.iter().filter(|(it, _)| self.is_asked_for(it)) {
             by_reason.entry(why).or_default().push(kind.name);
         }
+        let actions = self.built.system.actions_for_workloads.iter();
+        let actions = Vec::from_iter(actions.map(|it| format!("{}{it}", operators::PREFIX)));
+        let faults = &self.scenario.faults;
+        if !actions.is_empty()
+            && (nemesis::are_all(faults) || faults.iter().any(|it| it == "action"))
+        {
+            by_reason.insert(
+                "cannot run beside test commands",
+                actions.iter().map(String::as_str).collect(),
+            );
+        }
+
         let sentence = |(why, names): (&str, Vec<&str>)| match &names[..] {
             [only] => format!("the fault {only}, which {why}"),
             _ => format!("the faults {}, each of which {why}", names.join(", ")),

@@ -56,8 +56,8 @@ impl Vocabulary {
         let actions = verdict.faults.iter().filter(|it| it.fault.starts_with(ACTION));
         self.actions.extend(actions.map(|it| it.fault.clone()));
 
-        let reads = run.map_or_default(Reads::of_run);
-        self.reads.extend((!self.reads.contains(&reads)).then_some(reads));
+        let reads = run.map(Reads::of_run).filter(|it| !self.reads.contains(it));
+        self.reads.extend(reads);
         self.has_own_operations = true;
     }
 

@@ -473,7 +473,8 @@ impl System {
             }
         }
 
-        self.action.retain(|_, it| it.is_described() && !it.stops_clients);
+        let unusable = self.action.extract_if(.., |_, it| !it.is_described() || it.stops_clients);
+        self.actions_for_workloads = unusable.map(|(name, _)| name).collect();
         (self.client, self.commands, self.membership) = (Some(client), Some(commands), None);
         Ok(())
     }

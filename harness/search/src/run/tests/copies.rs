@@ -55,6 +55,18 @@ fn test_of(prepared: &Prepared) -> String {
 }
 
 #[test]
+fn an_action_that_test_commands_exclude_is_named() {
+    let system = Some("etcd".to_owned());
+    let scenario = PartialSettings {
+        system,
+        workload: Some("/bin/true".to_owned()),
+        ..PartialSettings::default()
+    };
+    let untested = unbuilt(resolve(scenario).unwrap()).unwrap().untested().concat();
+    assert!(untested.contains("action-downgrade"), "{untested}");
+}
+
+#[test]
 #[ignore = "second tier"]
 fn a_binary_gets_the_test_of_its_system_and_each_declared_fault_is_drawn_or_named() {
     for scenario in scenarios() {
