@@ -27,6 +27,7 @@ use crate::scheduler::thread::Condition;
 use crate::syscalls::action::Action;
 use crate::syscalls::disk_faults::{self, Outcome};
 use crate::syscalls::files::{MAX_RW_COUNT, record, record_read};
+use crate::syscalls::flags::READ_WRITE;
 use crate::syscalls::open_file::OpenFile;
 use crate::syscalls::sync;
 use crate::syscalls::time::{read_duration, relative_deadline};
@@ -185,7 +186,8 @@ pub(super) fn sys_submit(
             true => Iocb::read(kernel, at, r.arg(2).wrapping_add(8 * index)),
             false => Err(Errno::EAGAIN),
         };
-        let iocb = match iocb {
+        let accepted = |it: Iocb| READ_WRITE.check(kernel, at, r, it.rw_flags).map(|()| it);
+        let iocb = match iocb.and_then(accepted) {
             Ok(iocb) => iocb,
             Err(errno) if index == 0 => return Ok(Action::error(errno)),
             Err(_) => return Ok(Action::Return(index.cast_signed())),

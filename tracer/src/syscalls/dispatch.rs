@@ -31,7 +31,7 @@ use crate::syscalls::time::{
     sys_nanosleep, sys_time,
 };
 use crate::syscalls::write::{sys_copy, sys_splice, sys_write};
-use crate::syscalls::{aio, classes, direct, files, ipc, mmap, stat, sync, timers, users};
+use crate::syscalls::{aio, classes, direct, files, flags, ipc, mmap, stat, sync, timers, users};
 
 /// Whether the scheduler may preempt a thread at the entry of this syscall.
 pub(crate) fn is_preemption_point(r: &Registers) -> bool {
@@ -54,7 +54,10 @@ pub(crate) fn handle_syscall(kernel: &mut Kernel, at: usize) -> Result<bool, Tra
         Class::Unsupported(errno) => unsupported(kernel, at, &r, errno),
         // The program's own seccomp filter has asked for the stop.
         Class::Native | Class::Observed => Action::Passthrough,
-        Class::Emulated | Class::Filtered => dispatch_with_substitute(kernel, at, r)?,
+        Class::Emulated | Class::Filtered => match flags::check(kernel, at, &r) {
+            Ok(()) => dispatch_with_substitute(kernel, at, r)?,
+            Err(errno) => Action::error(errno),
+        },
     };
     kernel.scheduler[at].ready_in = None;
     let is_attempt = matches!(next, Action::Retry(..));
@@ -142,20 +145,19 @@ fn dispatch(kernel: &mut Kernel, at: usize, r: Registers) -> Result<Action, Trac
         | libc::SYS_ppoll
         | libc::SYS_select
         | libc::SYS_pselect6 => return sys_poll(kernel, at, r),
-        libc::SYS_recvfrom | libc::SYS_recvmsg => return without_address(kernel, at, r, sys_read),
-        libc::SYS_sendto | libc::SYS_sendmsg => {
+        libc::SYS_recvfrom | libc::SYS_recvmsg | libc::SYS_recvmmsg => {
+            return without_address(kernel, at, r, sys_read);
+        }
+        libc::SYS_sendto | libc::SYS_sendmsg | libc::SYS_sendmmsg => {
             return without_address(kernel, at, r, |kernel, at, r| sys_write(kernel, at, &r));
         }
         libc::SYS_read
         | libc::SYS_readv
         | libc::SYS_pread64
         | libc::SYS_preadv
-        | libc::SYS_preadv2
-        | libc::SYS_recvmmsg => return sys_read(kernel, at, r),
+        | libc::SYS_preadv2 => return sys_read(kernel, at, r),
         libc::SYS_accept | libc::SYS_accept4 => return sys_accept(kernel, at, r),
-        libc::SYS_write | libc::SYS_writev | libc::SYS_sendmmsg => {
-            return sys_write(kernel, at, &r);
-        }
+        libc::SYS_write | libc::SYS_writev => return sys_write(kernel, at, &r),
 
         libc::SYS_pwrite64
         | libc::SYS_pwritev

@@ -9,6 +9,7 @@ use crate::kernel::state::Kernel;
 use crate::limits;
 use crate::scheduler::thread::{Condition, FutexKey};
 use crate::syscalls::action::Action;
+use crate::syscalls::flags::FUTEX_OPERATION;
 use crate::syscalls::time::{absolute_deadline, read_duration, relative_deadline};
 use crate::time::Nanos;
 use crate::tracee;
@@ -18,13 +19,20 @@ pub(super) fn sys_futex(kernel: &mut Kernel, at: usize, r: &Registers) -> Action
 }
 
 fn operate(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<Action, Errno> {
-    let (operation, id) = (r.arg(1) as i32 & libc::FUTEX_CMD_MASK, kernel.scheduler[at].id);
+    let (operation, id) = (r.arg(1) as i32 & FUTEX_OPERATION, kernel.scheduler[at].id);
     let (address, count) = (r.arg(0), r.arg(2) as u32);
     let value = || tracee::read_u32(id, address).ok_or(Errno::EFAULT);
     let has_bits = matches!(operation, libc::FUTEX_WAIT_BITSET | libc::FUTEX_WAKE_BITSET);
     let bits = if has_bits { r.arg(5) as u32 } else { u32::MAX };
     if bits == 0 || address % 4 != 0 {
         return Err(Errno::EINVAL);
+    }
+    let has_choice_of_clock = matches!(
+        operation,
+        libc::FUTEX_WAIT_BITSET | libc::FUTEX_WAIT_REQUEUE_PI | libc::FUTEX_LOCK_PI2
+    );
+    if r.arg(1) as i32 & libc::FUTEX_CLOCK_REALTIME != 0 && !has_choice_of_clock {
+        return Err(Errno::ENOSYS);
     }
 
     let result = match operation {
@@ -60,7 +68,7 @@ fn operate(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<Action, Errn
 
         libc::FUTEX_WAKE_OP => {
             let [first, second] = [address, r.arg(4)].map(|it| key(kernel, at, r, it));
-            let is_met = change(id, r.arg(4), r.arg(5) as u32).ok_or(Errno::EFAULT)?;
+            let is_met = change(id, r.arg(4), r.arg(5) as u32)?;
             let woken = kernel.scheduler.wake(first, count, bits);
             woken + if is_met { kernel.scheduler.wake(second, r.arg(3) as u32, bits) } else { 0 }
         }
@@ -98,7 +106,7 @@ fn deadline(kernel: &mut Kernel, at: usize, r: &Registers) -> Result<Option<Nano
     }
     let timeout = read_duration(kernel.scheduler[at].id, r.arg(3), 1)?;
     let is_real = r.arg(1) as i32 & libc::FUTEX_CLOCK_REALTIME != 0;
-    Ok(Some(match r.arg(1) as i32 & libc::FUTEX_CMD_MASK {
+    Ok(Some(match r.arg(1) as i32 & FUTEX_OPERATION {
         libc::FUTEX_WAIT => relative_deadline(kernel, at, timeout),
         operation => {
             absolute_deadline(kernel, at, is_real || operation == libc::FUTEX_LOCK_PI, timeout)
@@ -119,7 +127,7 @@ fn lock_pi(kernel: &mut Kernel, at: usize, r: &Registers, value: u32) -> Result<
             Ok(Action::Return(0))
         }
         owner if owner == own => Err(Errno::EDEADLK),
-        _ if r.arg(1) as i32 & libc::FUTEX_CMD_MASK == libc::FUTEX_TRYLOCK_PI => Err(Errno::EAGAIN),
+        _ if r.arg(1) as i32 & FUTEX_OPERATION == libc::FUTEX_TRYLOCK_PI => Err(Errno::EAGAIN),
         _ => {
             let (deadline, expected) = (deadline(kernel, at, r)?, value | libc::FUTEX_WAITERS);
             store(expected);
@@ -142,8 +150,8 @@ fn unlock_pi(kernel: &mut Kernel, at: usize, r: &Registers, value: u32) -> Resul
 }
 
 /// Applies the operation of `FUTEX_WAKE_OP`, and evaluates its comparison on the old value.
-fn change(thread: nix::unistd::Pid, address: u64, code: u32) -> Option<bool> {
-    let old = tracee::read_u32(thread, address)?.cast_signed();
+fn change(thread: nix::unistd::Pid, address: u64, code: u32) -> Result<bool, Errno> {
+    let old = tracee::read_u32(thread, address).ok_or(Errno::EFAULT)?.cast_signed();
     let signed = |bits: u32| (bits << 20).cast_signed() >> 20;
     let (mut operand, compared) = (signed(code >> 12 & 0xfff), signed(code & 0xfff));
     if code >> 28 & 8 != 0 {
@@ -154,7 +162,8 @@ fn change(thread: nix::unistd::Pid, address: u64, code: u32) -> Option<bool> {
         1 => old.wrapping_add(operand),
         2 => old | operand,
         3 => old & !operand,
-        _ => old ^ operand,
+        4 => old ^ operand,
+        _ => return Err(Errno::ENOSYS),
     };
     let is_met = match code >> 24 & 0xf {
         0 => old == compared,
@@ -162,7 +171,8 @@ fn change(thread: nix::unistd::Pid, address: u64, code: u32) -> Option<bool> {
         2 => old < compared,
         3 => old <= compared,
         4 => old > compared,
-        _ => old >= compared,
+        5 => old >= compared,
+        _ => return Err(Errno::ENOSYS),
     };
-    tracee::write(thread, address, &new.to_le_bytes()).then_some(is_met)
+    tracee::write(thread, address, &new.to_le_bytes()).then_some(is_met).ok_or(Errno::EFAULT)
 }

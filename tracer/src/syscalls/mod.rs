@@ -9,6 +9,7 @@ mod disk_faults;
 pub(crate) mod dispatch;
 mod file_sites;
 mod files;
+mod flags;
 mod futex;
 pub(crate) mod idle;
 mod ipc;

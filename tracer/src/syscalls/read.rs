@@ -202,7 +202,9 @@ fn read_proc(kernel: &mut Kernel, at: usize, r: &Registers, file: &OwnedFd) -> O
 /// Blocks in the scheduler instead of the kernel.
 fn wait_to_read(kernel: &mut Kernel, at: usize, r: &Registers, descriptor: OwnedFd) -> Action {
     let never_blocks = libc::MSG_DONTWAIT | libc::MSG_ERRQUEUE | libc::MSG_OOB;
-    if r.number() == libc::SYS_read && r.arg(2) == 0 || flags(r) & never_blocks != 0 {
+    let is_empty = r.number() == libc::SYS_read && r.arg(2) == 0;
+    let has_nowait = r.number() == libc::SYS_preadv2 && r.arg(5) as i32 & libc::RWF_NOWAIT != 0;
+    if is_empty || has_nowait || flags(r) & never_blocks != 0 {
         return Action::Passthrough;
     }
     let descriptors = vec![(descriptor.into(), READABLE)];

@@ -249,9 +249,11 @@ pub(super) fn sys_utimes(
     };
     let is_nanos = r.number() == libc::SYS_utimensat;
     let follows = !is_nanos || r.arg(3) as i32 & libc::AT_SYMLINK_NOFOLLOW == 0;
-    let file = match path {
-        0 => kernel.process(at).dup_fd(dir),
-        _ => open_at(kernel, at, dir, path, follows).ok(),
+    // An empty path succeeds only with `AT_EMPTY_PATH`.
+    let is_empty = tracee::read::<1>(id, path) == Some([0]) && dir as i32 != libc::AT_FDCWD;
+    let file = match path == 0 || is_empty {
+        true => kernel.process(at).dup_fd(dir),
+        false => open_at(kernel, at, dir, path, follows).ok(),
     };
     let file = file.filter(|_| result == 0).and_then(|it| std::fs::File::from(it).metadata().ok());
     let Some(file) = file else { return Ok(Action::Done) };

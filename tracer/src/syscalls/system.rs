@@ -16,6 +16,8 @@ const SYSINFO_BYTES: usize = 112;
 const DISK_BYTES: u64 = 100 << 30;
 const FILES: u64 = 1 << 24;
 const GETRANDOM_BYTES_MAX: u64 = 32 << 20;
+/// Flags of `getrandom` that exclude each other.
+const BOTH_SOURCES: u32 = libc::GRND_RANDOM | libc::GRND_INSECURE;
 /// The reported RAM size.
 const MEMORY_BYTES: u64 = 8 << 30;
 
@@ -24,6 +26,9 @@ pub(super) fn system_info(kernel: &mut Kernel, thread: usize, r: &Registers) -> 
     let write = |address: u64, bytes: &[u8]| address == 0 || tracee::write(id, address, bytes);
 
     let (written, result) = match r.number() {
+        libc::SYS_getrandom if r.arg(2) as u32 & BOTH_SOURCES == BOTH_SOURCES => {
+            return Action::error(Errno::EINVAL);
+        }
         libc::SYS_getrandom => {
             let length = r.arg(1).min(GETRANDOM_BYTES_MAX) as usize;
             let mut bytes = vec![0; length];

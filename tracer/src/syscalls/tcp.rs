@@ -27,6 +27,7 @@ use crate::network::socket::{
 use crate::network::tcp::TcpState;
 use crate::scheduler::wakeups::any_ready;
 use crate::syscalls::action::Action;
+use crate::syscalls::flags::SOCK_TYPE_MASK;
 use crate::syscalls::poll::ERR_OR_HUP;
 use crate::syscalls::read::sys_read;
 use crate::syscalls::socket_io::block_until_timeout;
@@ -55,7 +56,7 @@ pub(super) fn sys_socket(
     }
 
     let is_v6 = r.arg(0) as i32 == libc::AF_INET6;
-    let is_stream = r.arg(1) as i32 & 0xf == libc::SOCK_STREAM;
+    let is_stream = r.arg(1) as i32 & SOCK_TYPE_MASK == libc::SOCK_STREAM;
     if !is_stream || !(is_v6 || r.arg(0) as i32 == libc::AF_INET) {
         return Ok(Action::Passthrough);
     }
@@ -79,7 +80,11 @@ fn cookie_of(kernel: &Kernel, at: usize, descriptor: u64) -> Option<Cookie> {
 }
 
 /// The simulated socket behind a descriptor, if any.
-fn socket_of(kernel: &mut Kernel, at: usize, descriptor: u64) -> Option<(Cookie, Socket)> {
+pub(super) fn socket_of(
+    kernel: &mut Kernel,
+    at: usize,
+    descriptor: u64,
+) -> Option<(Cookie, Socket)> {
     let cookie = cookie_of(kernel, at, descriptor)?;
     Some((cookie, kernel.network.socket(cookie)?.clone()))
 }

@@ -41,6 +41,11 @@ pub(super) fn timer_clock(clock: u64) -> Result<Option<ClockKind>, Errno> {
     }
 }
 
+/// Whether the tracer knows a clock ID. The negative ones stand for the CPU time of a process.
+fn is_clock(clock: u64) -> bool {
+    matches!(clock as i32, i32::MIN..=libc::CLOCK_BOOTTIME_ALARM | libc::CLOCK_TAI)
+}
+
 /// Maps a clock ID. CPU-time clocks count as monotonic.
 fn kind(clock: u64) -> ClockKind {
     match clock as i32 {
@@ -50,6 +55,9 @@ fn kind(clock: u64) -> ClockKind {
 }
 
 pub(super) fn sys_clock_gettime(kernel: &mut Kernel, at: usize, r: &Registers) -> Action {
+    if !is_clock(r.arg(0)) {
+        return Action::error(Errno::EINVAL);
+    }
     let reading = kernel.read_clock(at, kind(r.arg(0)));
     match write_pair(kernel.scheduler[at].id, r.arg(1), reading / SECOND, reading % SECOND) {
         true => Action::Return(0),
@@ -134,6 +142,9 @@ pub(super) fn sys_nanosleep(kernel: &mut Kernel, at: usize, duration: u64) -> Ac
 }
 
 pub(super) fn sys_clock_nanosleep(kernel: &mut Kernel, at: usize, r: &Registers) -> Action {
+    if !is_clock(r.arg(0)) {
+        return Action::error(Errno::EINVAL);
+    }
     if r.arg(1) as i32 & libc::TIMER_ABSTIME == 0 {
         return sys_nanosleep(kernel, at, r.arg(2));
     }

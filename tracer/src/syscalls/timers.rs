@@ -172,9 +172,7 @@ pub(super) fn sys_eventfd(
     r: &Registers,
 ) -> Result<Action, TraceError> {
     let (call, clock) = match (r.number(), timer_clock(r.arg(0))) {
-        (libc::SYS_timerfd_create, Ok(Some(clock)))
-            if r.arg(1) as i32 & !(libc::TFD_CLOEXEC | libc::TFD_NONBLOCK) == 0 =>
-        {
+        (libc::SYS_timerfd_create, Ok(Some(clock))) => {
             (r.with_number(libc::SYS_eventfd2).with_arg(0, 0), Some(clock))
         }
         (libc::SYS_timerfd_create, _) => return Ok(Action::error(Errno::EINVAL)),

@@ -34,6 +34,11 @@ fn routes_udp(kernel: &Kernel, at: usize) -> bool {
     kernel.programs[kernel.process(at).program].udp_injector().is_some()
 }
 
+/// Whether a descriptor is a UDP socket whose datagrams to other hosts are intercepted.
+pub(super) fn is_routed(kernel: &Kernel, at: usize, descriptor: u64) -> bool {
+    routes_udp(kernel, at) && kernel.process(at).dup_fd(descriptor).is_some_and(|it| is_udp(&it))
+}
+
 /// Intercepts datagrams to other hosts. `None` leaves the syscall to the kernel.
 pub(super) fn send_datagrams(
     kernel: &mut Kernel,
@@ -117,13 +122,11 @@ fn bind_to_any(kernel: &mut Kernel, host: usize, socket: &OwnedFd, ip: IpAddr) -
 
 /// Disables segmentation offload and the nondeterministic load balancing of `SO_REUSEPORT`.
 pub(super) fn set_udp_option(kernel: &Kernel, at: usize, r: &Registers) -> Action {
-    let process = kernel.process(at);
-    let is_udp = || process.dup_fd(r.arg(0)).is_some_and(|socket| is_udp(&socket));
     match (r.arg(1) as i32, r.arg(2) as i32) {
-        (libc::SOL_UDP, libc::UDP_SEGMENT) if routes_udp(kernel, at) && is_udp() => {
+        (libc::SOL_UDP, libc::UDP_SEGMENT) if is_routed(kernel, at, r.arg(0)) => {
             Action::error(nix::errno::Errno::ENOPROTOOPT)
         }
-        (libc::SOL_SOCKET, libc::SO_REUSEPORT) if routes_udp(kernel, at) && is_udp() => {
+        (libc::SOL_SOCKET, libc::SO_REUSEPORT) if is_routed(kernel, at, r.arg(0)) => {
             Action::Return(0)
         }
         _ => Action::Passthrough,

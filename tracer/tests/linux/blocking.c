@@ -13,6 +13,11 @@ enum { BIG = 1 << 20 };
 static char big[BIG];
 static int ends[2];
 
+CASE(a_read_with_nowait_never_blocks) {
+    OK(pipe(ends));
+    SHOW(preadv2(ends[0], &(struct iovec){&(char){0}, 1}, 1, -1, RWF_NOWAIT));
+}
+
 CASE(flock_waits_for_unlock_close_and_exit) {
     int held = create("f");
     OK(flock(held, LOCK_EX));

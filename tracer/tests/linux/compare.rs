@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 
 use libtest_mimic::{Arguments, Trial};
+use nix::errno::Errno;
 use nix::sched::CloneFlags;
 use whitewater_tracer::{Courier, Exit, Host, Journal, Machine, Output, Program};
 
@@ -48,6 +49,7 @@ pub fn main() -> ExitCode {
             let test = match &*file {
                 "entropy" => repeats,
                 "caveats" => is_reported,
+                "flags" => drops_no_flag,
                 _ => behaves_as_natively,
             };
             let case = Case { program: program.clone(), name: name.to_owned() };
@@ -71,6 +73,20 @@ fn behaves_as_natively(case: &Case) {
     }
 }
 
+/// Each line has a flag, and the errno of a call with it.
+fn drops_no_flag(case: &Case) {
+    let (native, traced) = (case.native(), case.traced(1, ""));
+    assert_eq!([&native, &traced.printed].map(|it| it.lines().count()), [u32::BITS as usize; 2]);
+
+    for (expected, found) in native.lines().zip(traced.printed.lines()) {
+        let (flag, errno) = found.split_once(' ').unwrap();
+        let errno = Errno::from_raw(errno.parse().unwrap());
+        let refusal = format!("with flag {flag}, which is unsupported ({errno:?})");
+        let is_refused = traced.caveats.iter().any(|it| it.ends_with(&refusal));
+        assert!(found == expected || is_refused, "{found}, but natively {expected}");
+    }
+}
+
 fn repeats(case: &Case) {
     assert_ne!(case.native(), case.native());
     assert_eq!(case.traced(1, "").printed, case.traced(1, "").printed);
@@ -84,6 +100,11 @@ fn is_reported(case: &Case) {
             "caveats on n1 called syscall_0x270f, which is unsupported (ENOSYS)",
             "caveats on n1 set a timer on CPU time, which never expires",
             "caveats on n1 used sock_diag(7), which is unsupported",
+        ],
+        "unsupported_flags" => &[
+            "caveats on n1 called futex with flag 0x200, which is unsupported (ENOSYS)",
+            "caveats on n1 called sendto with flag 0x1, which is unsupported (EOPNOTSUPP)",
+            "caveats on n1 called clock_nanosleep with flag 0x2, which is unsupported (ignored)",
         ],
         "counts_while_it_waits" => {
             &["caveats on n1 was preempted by real time, after 2 s of CPU time without a syscall"]

@@ -46,7 +46,7 @@ const GROUPS: &[Group] = &[
         "alarm setitimer getitimer timer_create timer_settime timer_gettime timer_getoverrun
          timer_delete timerfd_create timerfd_settime timerfd_gettime",
         "expire in virtual time; a periodic timer notifies at most once per millisecond. Timers on \
-         CPU time never expire, and are reported. `TFD_TIMER_CANCEL_ON_SET` is ignored",
+         CPU time never expire, and `TFD_TIMER_CANCEL_ON_SET` is ignored; both are reported",
     ),
     (
         Class::Emulated,

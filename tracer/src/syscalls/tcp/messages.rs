@@ -13,8 +13,7 @@ use crate::tracee;
 /// The offset of `msg_namelen` in `struct msghdr`.
 const NAME_LENGTH: u64 = 8;
 
-/// Calls `handler` for `sendto`, `sendmsg`, `recvfrom` or `recvmsg`. TCP ignores a destination
-/// and reports no source.
+/// Calls `handler` for a send or receive with flags. TCP ignores a destination and reports no source.
 pub(in crate::syscalls) fn without_address(
     kernel: &mut Kernel,
     at: usize,
@@ -23,22 +22,23 @@ pub(in crate::syscalls) fn without_address(
 ) -> Result<Action, TraceError> {
     let id = kernel.scheduler[at].id;
     let has_header = matches!(r.number(), libc::SYS_sendmsg | libc::SYS_recvmsg);
-    let (name, flags) = match has_header {
-        true => (tracee::read_u64(id, r.arg(1)).unwrap_or(0), r.arg(2) as i32),
-        false => (r.arg(4), r.arg(3) as i32),
+    let (name, flags) = match r.number() {
+        _ if has_header => (tracee::read_u64(id, r.arg(1)).unwrap_or(0), r.arg(2) as i32),
+        libc::SYS_sendmmsg | libc::SYS_recvmmsg => (0, r.arg(3) as i32),
+        _ => (r.arg(4), r.arg(3) as i32),
     };
-    let is_special = flags & (libc::MSG_ERRQUEUE | libc::MSG_FASTOPEN) != 0;
-    if name == 0 && !is_special || socket_of(kernel, at, r.arg(0)).is_none() {
+    let receives =
+        matches!(r.number(), libc::SYS_recvfrom | libc::SYS_recvmsg | libc::SYS_recvmmsg);
+    let refusal = match receives {
+        true => (flags & libc::MSG_ERRQUEUE != 0).then_some(Errno::EAGAIN),
+        // Reject TCP Fast Open, as Linux does with `net.ipv4.tcp_fastopen=0`.
+        false => (flags & libc::MSG_FASTOPEN != 0).then_some(Errno::EOPNOTSUPP),
+    };
+    if name == 0 && refusal.is_none() || socket_of(kernel, at, r.arg(0)).is_none() {
         return handler(kernel, at, r);
     }
-
-    let receives = matches!(r.number(), libc::SYS_recvfrom | libc::SYS_recvmsg);
-    if receives && flags & libc::MSG_ERRQUEUE != 0 {
-        return Ok(Action::error(Errno::EAGAIN));
-    }
-    // Reject TCP Fast Open, as Linux does with `net.ipv4.tcp_fastopen=0`.
-    if !receives && flags & libc::MSG_FASTOPEN != 0 {
-        return Ok(Action::error(Errno::EOPNOTSUPP));
+    if let Some(errno) = refusal {
+        return Ok(Action::error(errno));
     }
 
     let set_name = |name: u64| has_header && tracee::write(id, r.arg(1), &name.to_le_bytes());
