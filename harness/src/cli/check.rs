@@ -46,7 +46,7 @@ pub struct Arguments {
     #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
     init: Option<String>,
     /// Minimum number of successful operations in a history file; with fewer, the verdict is
-    /// unknown [default: 1].
+    /// unknown. 0 also accepts a history in which every read failed [default: 1].
     #[arg(long, value_name = "N")]
     min_ok: Option<u64>,
     /// Time and memory limit per path [default: the run's own, or 60s,4GiB; for logs, 24h].
@@ -64,7 +64,7 @@ pub struct Arguments {
     /// Write an HTML report of the history or the logs, and their anomalies.
     #[arg(long, value_name = "FILE")]
     report: Option<PathBuf>,
-    /// Show all checks, including passed and skipped ones.
+    /// Show all checks, including passed and skipped ones, and name all skipped files.
     #[arg(long, short)]
     verbose: bool,
     /// Output format.
@@ -134,7 +134,7 @@ pub fn main(arguments: &Arguments) -> u8 {
 
     // An unreadable path does not prevent checking the others.
     found.errors.iter().for_each(|error| output::print_error(error));
-    if let Some(note) = found.note() {
+    if let Some(note) = found.note(arguments.verbose) {
         output::print_note(&note);
     }
     if found.subjects.is_empty() {

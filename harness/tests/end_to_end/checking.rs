@@ -74,9 +74,9 @@ refused - - - all/mixed.jsonl
         assert!(found.is_some(), "no line begins with\n{expected}\n{done}");
     }
     assert!(done.errors().iter().any(|it| it.starts_with("all/broken.jsonl:3: EOF")), "{done}");
-    let note = "skipped, not histories: all/broken-link.jsonl (a dangling link), \
-                all/faults.jsonl (its lines are not events), all/notes.txt, \
-                all/pipe.jsonl (not a regular file)";
+    let note = "skipped, not histories: all/faults.jsonl, all/notes.txt, \
+                all/pipe.jsonl (not a regular file), all/broken-link.jsonl (a dangling link), \
+                all/loop (a link loop)";
     assert!(done.words().contains(note), "{done}");
 
     // JSON output lists only the judged histories, in order.

@@ -62,6 +62,11 @@ const TAR_MAGIC_OFFSET: usize = 257;
 /// A file is binary if more than one byte in this many is a control character.
 const CONTROL_ONE_IN: usize = 20;
 
+/// Whether a file is in one of the binary formats that may hold a history.
+pub(super) fn is_packed(start: &[u8]) -> bool {
+    is_tar(start) || BINARY.iter().any(|(magic, _)| start.starts_with(magic))
+}
+
 pub(super) fn is_tar(start: &[u8]) -> bool {
     start.get(TAR_MAGIC_OFFSET..).is_some_and(|name| name.starts_with(b"ustar"))
 }

@@ -19,6 +19,9 @@ use crate::lines::{self, Opened, ShouldStop, Stoppable};
 /// read repeatedly, like a file.
 const PEEKED_BYTES: u64 = 16 << 20;
 
+/// The number of lines by which a damaged history is recognised.
+const SAMPLED_LINES: u64 = 200;
+
 /// The bytes of a history, and its name in messages.
 #[derive(Clone, Debug)]
 pub struct HistorySource {
@@ -225,6 +228,23 @@ impl HistorySource {
                 number += 1;
                 detect::shows_operation(line, number)
             })
+    }
+
+    /// Whether at least half of the first lines look like operations, in any format.
+    pub fn is_mostly_operations(&self, should_stop: &ShouldStop) -> bool {
+        let (mut lines, mut operations) = (0, 0);
+        self.any_line(should_stop, |line| {
+            lines += u64::from(!line.trim_ascii().is_empty());
+            let is_completion = memchr::memmem::find(line, b"\t:ok\t").is_some();
+            operations += u64::from(is_completion || detect::shows_operation(line, lines));
+            lines == SAMPLED_LINES
+        });
+        operations > 0 && 2 * operations >= lines
+    }
+
+    /// Whether the source is an archive, or has a compression that the readers lack.
+    pub fn is_packed(&self, should_stop: &ShouldStop) -> bool {
+        self.start(should_stop).is_some_and(|start| detect::is_packed(&start))
     }
 
     /// Whether the source begins like JSON or EDN records, among which no other lines may stand.

@@ -7,6 +7,12 @@ use std::path::{Path, PathBuf};
 
 use results::RunId;
 use results::history::{Folder, HistorySource};
+use serde_json::{Map, Value as Json};
+
+use super::{content, until_interrupted};
+
+/// Keys of `run.json` that every version wrote.
+const MANIFEST_KEYS: [&str; 2] = ["format", "scenario"];
 
 /// The location of a directory.
 #[derive(Clone, Copy)]
@@ -26,6 +32,23 @@ pub enum Entry<'a> {
     Special,
     /// Its type could not be determined.
     Failed(io::Error),
+}
+
+impl Entry<'static> {
+    /// The target of a symbolic link, under the link's name.
+    pub fn behind(link: &Path) -> Entry<'static> {
+        Entry::on_disk(link, link.metadata().map(|it| it.file_type()))
+    }
+
+    fn on_disk(path: &Path, kind: io::Result<fs::FileType>) -> Entry<'static> {
+        match kind {
+            Ok(kind) if kind.is_dir() => Entry::Folder(Location::Disk),
+            Ok(kind) if kind.is_file() => Entry::File(Some(HistorySource::path(path))),
+            Ok(kind) if kind.is_symlink() => Entry::Link,
+            Ok(_) => Entry::Special,
+            Err(error) => Entry::Failed(error),
+        }
+    }
 }
 
 /// The entries of a directory, sorted by path.
@@ -87,8 +110,19 @@ impl<'a> Location<'a> {
     }
 }
 
+/// Whether a directory has a run's manifest, however damaged. A user's file may have that name too.
 pub fn is_run(path: &Path) -> bool {
-    path.join("run.json").exists()
+    let manifest = path.join("run.json");
+    if !manifest.is_file() || path.join("nodes").is_dir() {
+        return manifest.exists();
+    }
+
+    let has_own_keys =
+        |json: &Map<String, Json>| MANIFEST_KEYS.iter().any(|it| json.contains_key(*it));
+    match serde_json::from_slice(&fs::read(&manifest).unwrap_or_default()) {
+        Ok(json) => has_own_keys(&json),
+        Err(_) => !content::is_history(&HistorySource::path(&manifest), &until_interrupted()),
+    }
 }
 
 fn has_file(folder: &Folder, name: &str) -> bool {
@@ -99,15 +133,7 @@ fn on_disk(path: &Path) -> io::Result<Entries<'static>> {
     let mut entries = Entries::new();
     for entry in fs::read_dir(path)? {
         let entry = entry?;
-        let path = entry.path();
-        let found = match entry.file_type() {
-            Ok(kind) if kind.is_dir() => Entry::Folder(Location::Disk),
-            Ok(kind) if kind.is_file() => Entry::File(Some(HistorySource::path(&path))),
-            Ok(kind) if kind.is_symlink() => Entry::Link,
-            Ok(_) => Entry::Special,
-            Err(error) => Entry::Failed(error),
-        };
-        entries.insert(path, found);
+        entries.insert(entry.path(), Entry::on_disk(&entry.path(), entry.file_type()));
     }
     Ok(entries)
 }

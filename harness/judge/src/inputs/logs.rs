@@ -10,9 +10,10 @@ use cluster::host::ansi::without_colours;
 use cluster::observe::library;
 use protocol::state::{MARKER, StateLine};
 use results::history::{Content, HistorySource};
-use results::{BudgetLimits, ShouldStop, shown};
+use results::{BudgetLimits, ShouldStop};
 
-use super::{Discovery, Subject, is_named_like_history, jepsen_rank};
+use super::skipped::{Skipped, Why};
+use super::{Discovery, Subject, content, folder, in_archive, jepsen_rank};
 use crate::logs::Logs;
 use crate::watch::{Ended, Watch};
 
@@ -74,12 +75,11 @@ fn may_be_history(source: &HistorySource, should_stop: &ShouldStop) -> bool {
         return true;
     }
 
-    let name = source.name();
-    let has_name = is_named_like_history(name) || name.extension().is_some_and(|it| it == "json");
+    let is_json = source.name().extension().is_some_and(|it| it == "json");
     match source.content() {
         Content::History => true,
-        Content::Unclear if has_name => true,
-        Content::Unclear | Content::SomethingElse => source.has_operations(should_stop),
+        Content::Unclear if is_json => true,
+        _ => content::is_history(source, should_stop) || source.has_operations(should_stop),
     }
 }
 
@@ -93,15 +93,16 @@ impl Discovery {
             || self.seeks_library && has_library_lines(source, should_stop)
     }
 
-    /// Like [`Discovery::add_path`], but a directory without runs is also searched for logs, and so
-    /// is an archive without histories. [`Discovery::join_logs`] must follow.
+    /// Like [`Discovery::add_path`], but a directory or an archive is also searched for logs, outside
+    /// its runs. [`Discovery::join_logs`] must follow.
     pub fn add_path_or_logs(&mut self, path: &Path) {
         let (subjects, errors, skipped) =
             (self.subjects.len(), self.errors.len(), self.skipped.len());
         self.add_path(path);
         let found = &self.subjects[subjects..];
-        let has_runs = found.iter().any(|it| matches!(it, Subject::Run(_)));
-        if has_runs || !found.is_empty() && !path.is_dir() {
+        let is_searched =
+            if path.is_dir() { !folder::is_run(path) } else { in_archive(path).is_some() };
+        if !is_searched {
             return;
         }
 
@@ -116,9 +117,7 @@ impl Discovery {
         let should_stop = &until_interrupted();
         if !found.is_empty() {
             again.logs.retain(|it| seeks_library || it.any_line(should_stop, is_well_formed));
-            self.skipped.retain(|it| {
-                !again.logs.iter().any(|log| it.split(" (").next() == Some(&shown(log.name())))
-            });
+            self.skipped.retain(|it| !again.logs.iter().any(|log| log.name() == it.path));
         } else if !again.logs.is_empty() {
             self.errors.splice(errors.., again.errors);
             self.skipped.splice(skipped.., again.skipped);
@@ -174,9 +173,8 @@ impl Discovery {
         self.subjects.retain(|subject| {
             let is_other =
                 matches!(subject, Subject::History(it) if !may_be_history(it, should_stop));
-            let note =
-                || format!("{} (no state lines found, and no operations)", shown(subject.path()));
-            self.skipped.extend(is_other.then(note));
+            let why = Why::Unexamined("no state lines found, and no operations");
+            self.skipped.extend(is_other.then(|| Skipped { path: subject.path().to_owned(), why }));
             !is_other
         });
         files.sort_by(|a, b| a.name().cmp(b.name()));

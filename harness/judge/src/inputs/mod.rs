@@ -1,8 +1,13 @@
 //! Finds the runs, histories and logs at the paths that the user names.
 
+mod content;
 mod etcd_report;
 mod folder;
+mod links;
 mod logs;
+mod skipped;
+#[cfg(test)]
+mod tests;
 
 use std::path::Path;
 
@@ -12,15 +17,9 @@ use results::{RunDir, shown};
 use super::logs::Logs;
 use etcd_report::is_client_file;
 use folder::{Entries, Entry, Location};
+use links::Links;
 pub(super) use logs::until_interrupted;
-
-/// The suffixes of history files within a directory.
-const HISTORY_SUFFIXES: [&str; 6] =
-    [".jsonl", ".jsonl.zst", ".jsonl.gz", ".edn", ".edn.zst", ".edn.gz"];
-
-/// Archives are judged only if the user names them, because a directory may hold both a test and
-/// its archive.
-const ARCHIVE_SUFFIXES: [&str; 5] = [".zip", ".tar", ".tar.gz", ".tgz", ".tar.zst"];
+use skipped::{Skipped, Why};
 
 /// The history files of a Jepsen test, in order of preference.
 const JEPSEN_HISTORIES: [&str; 3] = ["history.edn", "history.txt", "jepsen.log"];
@@ -36,9 +35,6 @@ const JEPSEN_LINKS: [&str; 2] = ["latest", "current"];
 
 /// The argument for standard input, and its path.
 const STDIN: [&str; 2] = ["-", "/dev/stdin"];
-
-/// The maximum number of skipped files that a note lists.
-const SKIPPED_SHOWN: usize = 5;
 
 /// A run or a history to judge.
 pub enum Subject {
@@ -72,8 +68,8 @@ impl Subject {
 pub struct Discovery {
     /// In the order of the paths, and sorted by name within each.
     pub subjects: Vec<Subject>,
-    /// Descriptions of the skipped directory entries.
-    pub skipped: Vec<String>,
+    skipped: Vec<Skipped>,
+    links: Links,
     /// Messages for the paths that could not be searched.
     pub errors: Vec<String>,
     /// A directory of histories or runs was named.
@@ -96,8 +92,10 @@ impl Discovery {
         if path.is_dir() {
             self.has_directory |= !folder::is_run(path);
             self.folder(path, Location::Disk, path);
+            self.follow_links(path);
         } else if let Some((archive, inner)) = in_archive(path) {
-            self.archive(archive, inner);
+            self.has_directory |= inner.as_os_str().is_empty();
+            self.archive(archive, inner, path);
         } else if let Some(problem) = etcd_report::refuse_part(path) {
             self.errors.push(problem);
         } else {
@@ -107,10 +105,9 @@ impl Discovery {
         }
         if before == (self.subjects.len(), self.errors.len()) && !self.seeks_logs {
             self.errors.push(format!(
-                "nothing to judge in {}: neither a run directory (with run.json) nor histories \
-                 ({}), nor logs with state lines",
-                shown(path),
-                HISTORY_SUFFIXES.join(", ")
+                "nothing to judge in {}: neither a run directory (with run.json) nor histories, \
+                 nor logs with state lines",
+                shown(path)
             ));
         }
         self.drop_copies(before.0, path);
@@ -121,29 +118,20 @@ impl Discovery {
         self.subjects.len() > 1 || self.has_directory
     }
 
-    /// A note that lists the skipped entries.
-    pub fn note(&self) -> Option<String> {
-        let shown = self.skipped.len().min(SKIPPED_SHOWN);
-        let mut names = self.skipped[..shown].join(", ");
-        match self.skipped.len() - shown {
-            0 => {}
-            more => names.push_str(&format!(" and {more} more")),
-        }
-        (shown > 0).then(|| format!("skipped, not histories: {names}"))
+    /// A note that names the skipped entries.
+    pub fn note(&self, is_verbose: bool) -> Option<String> {
+        skipped::note(&self.skipped, is_verbose)
     }
 
-    /// Searches the path `named` within an archive, or the whole archive if `named` is empty.
-    fn archive(&mut self, archive: &Path, named: &Path) {
-        self.has_directory |= named.as_os_str().is_empty();
+    /// Searches the path `named` within an archive, or the whole archive if `named` is empty. `root`
+    /// is the path that the user named.
+    fn archive(&mut self, archive: &Path, named: &Path, root: &Path) {
         // A client's file in an etcd report selects the whole report.
         let inner = match named.parent().filter(|_| is_client_file(named)).and_then(Path::parent) {
             Some(report) => report,
             None => named,
         };
-        let is_wanted = |name: &Path| {
-            name.starts_with(inner) && (self.seeks_logs || is_named_like_history(name))
-        };
-        let unpacked = match history::unpack(archive, &is_wanted) {
+        let unpacked = match history::unpack(archive, &|name| name.starts_with(inner)) {
             Ok(unpacked) => unpacked,
             Err(error) => {
                 self.errors.push(error.to_string());
@@ -157,7 +145,7 @@ impl Discovery {
             path.push(part);
         }
         let skipped = self.skipped.len();
-        self.folder(&path, Location::Archive(folder), &path);
+        self.folder(&path, Location::Archive(folder), if root.is_dir() { root } else { &path });
         if path != archive.join(inner) {
             // A single file was named, so its siblings are not reported as skipped.
             self.skipped.truncate(skipped);
@@ -171,6 +159,10 @@ impl Discovery {
                     Ok(run) => self.subjects.push(Subject::Run(run)),
                     Err(error) => self.errors.push(error.to_string()),
                 },
+                // The archives among saved runs are copies for an upload.
+                Location::Archive(_) if root.is_dir() => {
+                    self.skip(path, Why::Unexamined("a run in an archive, to be unpacked first"));
+                }
                 Location::Archive(_) => self.errors.push(format!(
                     "{}: a run directory cannot be checked inside an archive: unpack it first",
                     shown(path)
@@ -183,7 +175,7 @@ impl Discovery {
             let problem = "a run without its run.json: the harness ended before it wrote one, or \
                            it was lost";
             match (path == root, location) {
-                (false, _) => self.skip(path, problem),
+                (false, _) => self.skip(path, Why::Unexamined(problem)),
                 (true, Location::Archive(_)) => {
                     self.errors.push(format!("{}: {problem}; unpack it first", shown(path)));
                 }
@@ -214,14 +206,22 @@ impl Discovery {
         }
 
         for (path, entry) in entries {
-            match entry {
-                Entry::Folder(location) => self.folder(&path, location, root),
-                Entry::File(source) => self.file(&path, source),
-                Entry::Link => self.link(&path, root),
-                Entry::Special => self.skip(&path, "not a regular file"),
-                Entry::Failed(error) => {
-                    self.errors.push(format!("cannot stat {}: {error}", shown(&path)));
-                }
+            if !self.links.has_led_to(&path) {
+                self.entry(&path, entry, root);
+            }
+        }
+    }
+
+    fn entry(&mut self, path: &Path, entry: Entry<'_>, root: &Path) {
+        match entry {
+            Entry::Folder(location) => self.folder(path, location, root),
+            Entry::File(Some(source)) => self.file(source, root),
+            // It lies outside the part of an archive that was named.
+            Entry::File(None) => {}
+            Entry::Link => self.links.pending.push_back(path.to_owned()),
+            Entry::Special => self.skip(path, Why::Unexamined("not a regular file")),
+            Entry::Failed(error) => {
+                self.errors.push(format!("cannot stat {}: {error}", shown(path)))
             }
         }
     }
@@ -229,6 +229,11 @@ impl Discovery {
     /// A Jepsen test stores its history in several formats. Selects the best, and drops the rest
     /// from `entries`.
     fn jepsen_test(&mut self, path: &Path, entries: &mut Entries<'_>) {
+        let is_own = |entry: &Path| JEPSEN_FILES.contains(&uncompressed_name(entry));
+        if !entries.keys().any(|it| is_own(it)) {
+            return;
+        }
+
         let mut forms: Vec<(usize, HistorySource)> = Vec::new();
         for (path, entry) in entries.iter() {
             if let (Some(rank), Entry::File(Some(source))) = (jepsen_rank(path), entry) {
@@ -242,70 +247,63 @@ impl Discovery {
         let is_history =
             |it: &HistorySource| it.content() == Content::History || it.is_unsupported_text();
         let Some(best) = forms.find(is_history) else { return };
-        let is_test = JEPSEN_FILES.iter().any(|name| entries.contains_key(&path.join(name)));
+
+        entries.retain(|entry, _| {
+            let repeats = jepsen_rank(entry).is_some() || *entry == path.join(JEPSEN_KEYS);
+            if repeats && entry != best.name() {
+                self.skip(entry, Why::Duplicate("another form of its test's history"));
+            }
+            !repeats && !is_own(entry)
+        });
         self.subjects.push(Subject::History(best.with_jepsen_log(log)));
-        entries.retain(|path, _| jepsen_rank(path).is_none());
-        if is_test {
-            JEPSEN_FILES.iter().for_each(|name| drop(entries.remove(&path.join(name))));
-            entries.remove(&path.join(JEPSEN_KEYS));
+    }
+
+    fn file(&mut self, source: HistorySource, root: &Path) {
+        let (path, should_stop) = (&source.name().to_owned(), &until_interrupted());
+        // A name alone makes no archive of a history.
+        if history::is_archive(path) && !source.is_text(should_stop) {
+            return match path.extension().is_some_and(|it| it == "pack") {
+                true => self.skip(path, Why::Unexamined("a pack, to be checked by itself")),
+                false => self.archive(path, Path::new(""), root),
+            };
+        }
+
+        if !self.seeks_logs && content::is_history(&source, should_stop) {
+            self.subjects.push(Subject::History(source));
+        } else if self.seeks_logs && self.is_log(&source, should_stop) {
+            self.logs.push(source);
+        } else if source.is_packed(should_stop) {
+            self.skip(path, Why::Unexamined("a binary format, to be unpacked or exported first"));
+        } else {
+            self.skip(path, Why::OtherContent);
         }
     }
 
-    fn file(&mut self, path: &Path, source: Option<HistorySource>) {
-        let may_be_log = self.seeks_logs && !is_named_like_archive(path);
-        let is_log = |it: &HistorySource| {
-            self.is_log(it, &logs::until_interrupted()) || it.is_unsupported_text()
-        };
-        if let Some(log) = source.as_ref().filter(|it| may_be_log && is_log(it)) {
-            return self.logs.push(log.clone());
-        }
-
-        let source = source.filter(|_| has_history_suffix(path));
-        match source.map(|source| (source.content(), source)) {
-            None if is_named_like_archive(path) => {
-                self.skip(path, "an archive, to be checked by itself");
-            }
-            None => self.skip(path, ""),
-            // A malformed file is reported when it is judged.
-            Some((Content::History | Content::Unclear, source)) => {
-                self.subjects.push(Subject::History(source));
-            }
-            Some((Content::SomethingElse, _)) => self.skip(path, "its lines are not events"),
-        }
-    }
-
-    /// Symbolic links are not followed, because they may form cycles. A link within `root`, such as
-    /// `latest`, is skipped silently, because its target is found anyway.
-    fn link(&mut self, path: &Path, root: &Path) {
-        match (std::fs::canonicalize(path), std::fs::canonicalize(root)) {
-            (Ok(target), Ok(root)) if target.starts_with(&root) => {}
-            (Ok(_), _) => self.skip(path, "a link, which is not followed"),
-            (Err(_), _) => self.skip(path, "a dangling link"),
-        }
-    }
-
-    /// Drops duplicate histories under `latest` and `current`, and sorts the new subjects by path.
+    /// Drops duplicate histories under `latest` and `current` or in an archive beside the original,
+    /// and sorts the new subjects by path.
     fn drop_copies(&mut self, from: usize, root: &Path) {
         let mut new = self.subjects.split_off(from);
-        let is_linked = |subject: &Subject| {
+        let may_be_copy = |subject: &Subject| {
             let below = subject.path().strip_prefix(root).unwrap_or(Path::new(""));
-            below.iter().any(|part| JEPSEN_LINKS.iter().any(|link| part == *link))
+            let is_archived = root.is_dir() && !subject.path().exists();
+            is_archived || below.iter().any(|part| JEPSEN_LINKS.iter().any(|link| part == *link))
         };
-        new.sort_by_key(|subject| (is_linked(subject), subject.path().to_path_buf()));
+        new.sort_by_cached_key(|subject| (may_be_copy(subject), subject.path().to_path_buf()));
         let mut kept: Vec<Subject> = Vec::new();
         for subject in new {
-            let is_copy = is_linked(&subject) && kept.iter().any(|other| subject.is_same_as(other));
-            if !is_copy {
-                kept.push(subject);
+            let is_copy =
+                may_be_copy(&subject) && kept.iter().any(|other| subject.is_same_as(other));
+            match is_copy {
+                true => self.skip(subject.path(), Why::Duplicate("a copy")),
+                false => kept.push(subject),
             }
         }
         kept.sort_by_key(|subject| subject.path().to_path_buf());
         self.subjects.append(&mut kept);
     }
 
-    fn skip(&mut self, path: &Path, why: &str) {
-        let path = shown(path);
-        self.skipped.push(if why.is_empty() { path } else { format!("{path} ({why})") });
+    fn skip(&mut self, path: &Path, why: Why) {
+        self.skipped.push(Skipped { path: path.to_owned(), why });
     }
 }
 
@@ -316,25 +314,13 @@ fn in_archive(path: &Path) -> Option<(&Path, &Path)> {
     history::is_archive(archive).then_some((archive, inner))
 }
 
-fn has_history_suffix(path: &Path) -> bool {
-    let name = path.file_name().unwrap_or_default().to_string_lossy();
-    // `._NAME` is an AppleDouble metadata file.
-    !name.starts_with("._") && HISTORY_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
-}
-
-fn is_named_like_archive(path: &Path) -> bool {
-    let name = path.to_string_lossy();
-    ARCHIVE_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))
-}
-
-/// Whether a file in an archive may be a history, by its name.
-fn is_named_like_history(path: &Path) -> bool {
-    has_history_suffix(path) || is_client_file(path) || jepsen_rank(path).is_some()
-}
-
 /// The rank of a file name in [`JEPSEN_HISTORIES`].
 fn jepsen_rank(path: &Path) -> Option<usize> {
-    let name = path.file_name()?.to_str()?;
-    let name = name.strip_suffix(".zst").or(name.strip_suffix(".gz")).unwrap_or(name);
+    let name = uncompressed_name(path);
     JEPSEN_HISTORIES.iter().position(|form| *form == name)
+}
+
+fn uncompressed_name(path: &Path) -> &str {
+    let name = path.file_name().and_then(|it| it.to_str()).unwrap_or_default();
+    name.strip_suffix(".zst").or(name.strip_suffix(".gz")).unwrap_or(name)
 }
