@@ -92,6 +92,16 @@ impl PlainEvents {
         self.events.iter().filter(|event| event.kind == kind).count() as u64
     }
 
+    /// Whether an event of this kind has a read among its micro-operations.
+    pub fn has_read(&self, kind: EventKind) -> bool {
+        let mut start = 0;
+        self.events.iter().any(|event| {
+            let end = event.end as usize;
+            let steps = &self.steps[std::mem::replace(&mut start, end)..end];
+            event.kind == kind && steps.iter().any(|it| !matches!(it, PlainStep::Append { .. }))
+        })
+    }
+
     /// The line of the last event.
     pub fn last_line(&self) -> Option<u64> {
         self.events.last().map(|event| event.line)

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use checker::history::{Event, EventKind};
+use checker::history::Event;
 use checker::transactions::PlainEvents;
 use results::history::{HistoryReader, HistorySource};
 
@@ -73,10 +73,7 @@ pub fn each<T: EventSink>(
 
         let plain = reader.plain();
         if let Some(last) = plain.last_line() {
-            counter.tally.invoked += plain.count(EventKind::Invoke);
-            counter.tally.ok += plain.count(EventKind::Ok);
-            counter.tally.fail += plain.count(EventKind::Fail);
-            counter.tally.info += plain.count(EventKind::Info);
+            counter.count_plain(plain);
             line = last;
             sink.plain(plain).map_err(|problem| refused(source, &problem))?;
         }

@@ -17,9 +17,10 @@ use super::object::initial_value;
 use super::quiescence::QuiescentReads;
 use super::tally::Origin;
 use super::transactions::{self, Kind};
+use super::wrapped_reads::{self, Returned};
 use super::{
-    ambiguous_model, coverage, durability, events, maelstrom, merge, message_stream, object,
-    revisioned, split, workload_checks, workload_detection,
+    activity, ambiguous_model, coverage, durability, events, maelstrom, merge, message_stream,
+    object, revisioned, split, workload_checks, workload_detection,
 };
 use crate::finding::Checked;
 use crate::watch::Watch;
@@ -34,10 +35,16 @@ pub fn history_file(
     rules: &HistoryRules,
     options: Options,
 ) -> Result<RunVerdict, JudgeError> {
-    Ok(judge(source, rules, options)?.into_verdict(source))
+    let mut judged = judge(source, rules, options)?;
+    let is_undecided = judged.checks.iter().any(|it| it.verdict == CheckVerdict::Unknown);
+    if !is_undecided && !judged.is_violated() {
+        judged.checks.extend(judged.tally.observation.lack(rules.min_ok).map(Checked::from));
+    }
+    Ok(judged.into_verdict(source))
 }
 
-/// The same, with typed results.
+/// The same, with typed results. It demands no observation, because the history may be one of
+/// several that the test commands of a run wrote.
 pub fn judge(
     source: &HistorySource,
     rules: &HistoryRules,
@@ -116,17 +123,14 @@ impl HistoryFile<'_> {
         let refused = |problem: String| Err(events::refused(source, &problem));
         match (model, level) {
             (CheckerChoice::ListAppend | CheckerChoice::RwRegister, _) => {
-                let kind =
-                    if model == CheckerChoice::ListAppend { Kind::Lists } else { Kind::Registers };
-                transactions::judge(
-                    source,
-                    kind,
-                    level.unwrap_or_default(),
-                    init,
-                    verify,
-                    Origin::File,
-                    watch,
-                )
+                let (kind, returned) = match model {
+                    CheckerChoice::ListAppend => (Kind::Lists, Returned::Elements),
+                    _ => (Kind::Registers, Returned::Value),
+                };
+                let level = level.unwrap_or_default();
+                let judged =
+                    transactions::judge(source, kind, level, init, verify, Origin::File, watch)?;
+                Ok(wrapped_reads::qualify(judged, source, returned, watch))
             }
             (_, Some(level)) => {
                 refused(format!("--consistency {level} is for transactions, not for {model}"))
@@ -141,7 +145,13 @@ impl HistoryFile<'_> {
             }
             (CheckerChoice::WriteVerify, _) => durability::judge(source, None, Origin::File, watch),
             (CheckerChoice::Workload(question), _) => {
-                workload_checks::judge(source, question, init, Origin::File, watch)
+                let judged = workload_checks::judge(source, question, init, Origin::File, watch)?;
+                let returned = match question {
+                    CheckerKind::SetFull | CheckerKind::GSet => Returned::Elements,
+                    CheckerKind::TotalQueue => Returned::Value,
+                    _ => return Ok(judged),
+                };
+                Ok(wrapped_reads::qualify(judged, source, returned, watch))
             }
         }
     }
@@ -303,8 +313,15 @@ impl HistoryFile<'_> {
         if found.verdict.is_some() {
             stats.insert("model".to_owned(), found.model.name().into());
         }
-        let judged =
+        let mut judged =
             HistoryJudged { checks, failures, tally: found.tally, extent: found.extent, stats };
+        if !found.has_other_results {
+            let returned = match found.model {
+                Model::Standard(ModelKind::Set | ModelKind::Log) => Returned::Elements,
+                _ => Returned::Value,
+            };
+            judged = wrapped_reads::qualify(judged, self.source, returned, self.watch);
+        }
 
         // Select a second checker for the observations that the model ignores.
         let second = found.ignored.and_then(|event| match found.model {
@@ -393,17 +410,10 @@ fn conclude(rules: &HistoryRules, judged: HistoryJudged, watch: &Watch) -> Histo
     let HistoryJudged { mut checks, tally, mut stats, .. } = judged;
     coverage::qualify(&mut checks, &tally);
     let (ok, invoked) = (tally.ok, tally.invoked);
-    if let Some(min_ok) = rules.min_ok.filter(|min_ok| ok < *min_ok) {
-        let reason = format!("{ok} operations succeeded, fewer than the {min_ok} of --min-ok");
-        checks.push(Check::new("activity", CheckVerdict::Unknown, reason).into());
-    } else if ok == 0 && rules.min_ok.is_none() && checks[0].verdict == CheckVerdict::Valid {
-        // Every model allows such a history.
-        let reason = format!(
-            "nothing succeeded, so this shows nothing: 0 of {} ok",
-            cluster::words::plural(invoked, "operation")
-        );
-        checks.push(Check::new("activity", CheckVerdict::Unknown, reason).into());
-    }
+    let is_valid = checks[0].verdict == CheckVerdict::Valid;
+    checks.extend(
+        activity::lack_of_successes(ok, invoked, rules.min_ok, is_valid).map(Checked::from),
+    );
     if tally.is_truncated {
         let reason = "the compressed file is truncated: only its readable prefix was checked";
         checks.push(Check::new("completed", CheckVerdict::Unknown, reason).into());

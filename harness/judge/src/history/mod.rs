@@ -1,6 +1,7 @@
 //! Checks one client history: selects the checker, runs it and reports its findings.
 
 mod accesses;
+mod activity;
 mod ambiguous_model;
 pub(super) mod checker_choice;
 mod coverage;
@@ -24,3 +25,5 @@ pub(super) mod tally;
 pub(super) mod transactions;
 pub(super) mod workload_checks;
 mod workload_detection;
+mod wrapped_reads;
+mod wrapper;

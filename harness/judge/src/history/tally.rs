@@ -3,8 +3,10 @@
 use std::collections::HashMap;
 
 use checker::history::{Event, EventKind};
+use checker::transactions::PlainEvents;
 use serde_json::{Map, Value as Json};
 
+use super::activity::{Observation, Observers};
 use super::performance::{Performance, PerformanceMeter};
 
 /// Counts of a history's operations.
@@ -33,6 +35,8 @@ pub struct Tally {
     pub skipped: u64,
     /// The file has only completions.
     pub lacks_invocations: bool,
+    /// Followed only in files.
+    pub observation: Observation,
     /// Measured only for runs.
     pub performance: Option<Performance>,
 }
@@ -54,6 +58,7 @@ impl Tally {
             lacks_causes: self.lacks_causes || other.lacks_causes,
             skipped: self.skipped + other.skipped,
             lacks_invocations: self.lacks_invocations || other.lacks_invocations,
+            observation: self.observation.and(other.observation),
             performance: match (self.performance, other.performance) {
                 (Some(one), Some(other)) => Some(one.and(other)),
                 (one, other) => one.or(other),
@@ -117,6 +122,8 @@ pub struct Counter {
     after: HashMap<i64, u64>,
     /// Present only for runs.
     pub meter: Option<PerformanceMeter>,
+    /// Present only for files.
+    observers: Option<Observers>,
 }
 
 impl Counter {
@@ -127,7 +134,20 @@ impl Counter {
                 (faults, Some(PerformanceMeter::new(faults.map(|it| it.first_effect_ns))))
             }
         };
-        Counter { tally: Tally::default(), faults, after: HashMap::new(), meter }
+        let observers = (origin == Origin::File).then(Observers::default);
+        Counter { tally: Tally::default(), faults, after: HashMap::new(), meter, observers }
+    }
+
+    /// Counts a batch of compact transactions.
+    pub fn count_plain(&mut self, events: &PlainEvents) {
+        self.tally.invoked += events.count(EventKind::Invoke);
+        self.tally.ok += events.count(EventKind::Ok);
+        self.tally.fail += events.count(EventKind::Fail);
+        self.tally.info += events.count(EventKind::Info);
+        if let Some(observers) = &mut self.observers {
+            observers.note_plain(events);
+            self.tally.observation = observers.observation;
+        }
     }
 
     pub fn count(&mut self, event: &Event, time_ns: Option<u64>) {
@@ -137,6 +157,10 @@ impl Counter {
             EventKind::Ok => tally.ok += 1,
             EventKind::Fail => tally.fail += 1,
             EventKind::Info => tally.info += 1,
+        }
+        if let Some(observers) = &mut self.observers {
+            observers.note(event);
+            tally.observation = observers.observation;
         }
         if let (Some(meter), Some(time_ns)) = (&mut self.meter, time_ns) {
             meter.observe(event, time_ns);

@@ -14,6 +14,7 @@ use checker::model::{ModelKind, ModelSpec};
 use checker::value::Value;
 use checker::verdict::{KEYS_NAMED_MAX, Stats, Unknown, Verdict, Violation};
 
+use super::extended;
 use crate::history::init::Init;
 use crate::history::model::Model;
 
@@ -32,6 +33,27 @@ pub struct Checked {
     pub note: Option<String>,
     /// The servers added metadata, such as versions, to the values, and it was not compared.
     pub drops_versions: bool,
+    /// Updates return more than an acknowledgement, and the check took that into account.
+    pub has_other_results: bool,
+    /// Why the verdict, which is no violation, proves nothing.
+    pub doubt: Option<String>,
+}
+
+impl Checked {
+    pub fn is_violation(&self) -> bool {
+        matches!(self.verdict, Verdict::Violation(_))
+    }
+
+    /// After a violation, tries another interpretation. If both are invalid, the first is reported.
+    pub fn or_else(
+        self,
+        other: impl FnOnce() -> Result<Checked, String>,
+    ) -> Result<Checked, String> {
+        if !self.is_violation() {
+            return Ok(self);
+        }
+        Ok(Some(other()?).filter(|it| !it.is_violation()).unwrap_or(self))
+    }
 }
 
 /// Normalises the operations and checks them.
@@ -42,6 +64,7 @@ pub fn judge(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Checked, S
     let has_versions = has_versions(&operations);
     let mut checked = check_by_results(clear_read_arguments(operations)?, rules)?;
     checked.drops_versions |= has_versions;
+    checked.has_other_results |= has_versions;
     Ok(checked)
 }
 
@@ -52,90 +75,15 @@ fn check_by_results(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Che
         return check_log(operations, rules);
     }
 
-    let differing: Vec<&Operation> =
-        operations.iter().filter(|operation| result_differs(operation)).collect();
-    let Some(first) = differing.first() else {
-        return rules.check(operations, None);
-    };
-    let line = first.completed.unwrap_or(first.invoked).line;
-    if let Some(invalid) =
-        differing.iter().find(|it| &*it.f == "cas" && pair(&it.outcome).is_none())
-    {
-        return Err(format!(
-            "{invalid}: a cas must return nothing, a success flag, or its old and new values"
-        ));
-    }
-
-    let is_chosen = differing.iter().all(|operation| operation.input == Value::Null);
-    let part = argument_position(&differing);
-    if !is_chosen && part.is_none() {
-        // The results are either the stored values or unrelated data, so both interpretations are
-        // tried.
-        let by_results = rules.check(with_results_as_arguments(&operations, None), None)?;
-        if !matches!(by_results.verdict, Verdict::Violation(_)) {
-            return Ok(by_results);
-        }
-
-        let by_inputs = rules.check(operations.clone(), None)?;
-        return match by_inputs.verdict {
-            Verdict::Violation(_) => Ok(by_results),
-            _ => Err(format!(
-                "line {line}: {} was invoked with {} and returns {}; the history is a violation \
-                 if it stored the result, and valid if it stored the argument: omit results \
-                 that are not values, such as revisions",
-                first.f,
-                first.input,
-                result(first).unwrap_or(&Value::Null),
-            )),
-        };
-    }
-
-    let has_cas = operations.iter().any(|operation| &*operation.f == "cas");
-    match part {
-        // The expected value of a cas lacks the server's metadata, so strip the metadata from the
-        // reads too.
-        Some(part) if has_cas => {
-            let checked = rules.check(project_reads(&operations, part), None)?;
-            Ok(Checked { drops_versions: true, ..checked })
-        }
-        _ => {
-            let by_results = rules.check(with_results_as_arguments(&operations, part), None)?;
-            if !matches!(by_results.verdict, Verdict::Violation(_)) || part.is_none() {
-                return Ok(by_results);
-            }
-
-            // Reads may return the value without the metadata, so also check the operations with
-            // their original arguments.
-            let by_inputs = rules.check(operations, None)?;
-            let is_bare = !matches!(by_inputs.verdict, Verdict::Violation(_));
-            Ok(if is_bare { Checked { drops_versions: true, ..by_inputs } } else { by_results })
-        }
-    }
+    extended::judge(operations, rules)
 }
 
-fn result(operation: &Operation) -> Option<&Value> {
+/// The result of a successful operation.
+pub fn result(operation: &Operation) -> Option<&Value> {
     match &operation.outcome {
         Outcome::Ok(result) => Some(result),
         _ => None,
     }
-}
-
-fn pair(outcome: &Outcome) -> Option<[Value; 2]> {
-    let Outcome::Ok(result) = outcome else { return None };
-    match result.as_list() {
-        Some([expected, new]) => Some([expected.clone(), new.clone()]),
-        _ => None,
-    }
-}
-
-/// Whether an update's result differs from its argument. A cas that echoes its old or new value
-/// does not count.
-fn result_differs(operation: &Operation) -> bool {
-    operation.answers_otherwise(&operation.outcome)
-        && !(&*operation.f == "cas"
-            && result(operation).is_some_and(|result| {
-                operation.input.as_list().is_some_and(|pair| pair.contains(result))
-            }))
 }
 
 fn observes(operation: &Operation) -> bool {
@@ -274,80 +222,6 @@ fn check_log(operations: Vec<Operation>, rules: &Rules<'_>) -> Result<Checked, S
     }
 }
 
-/// The position at which every write's result contains its argument, if there is one.
-fn argument_position(differing: &[&Operation]) -> Option<usize> {
-    fn parts<'a>(operation: &'a &Operation) -> Option<&'a [Value]> {
-        result(operation)?.as_list()
-    }
-    let writes = || differing.iter().filter(|operation| &*operation.f != "cas");
-    let length = parts(writes().next()?)?.len();
-    (0..length).find(|&part| {
-        writes().all(|operation| {
-            parts(operation).is_some_and(|it| it.len() == length && it[part] == operation.input)
-        })
-    })
-}
-
-/// Replaces the arguments of updates by their results. An indeterminate write has no result, so it
-/// is assigned an observed value that no other write explains. The earliest matching write is
-/// chosen, because it may take effect at any later time.
-fn with_results_as_arguments(operations: &[Operation], part: Option<usize>) -> Vec<Operation> {
-    let mut operations = operations.to_vec();
-    let mut written: HashSet<(Option<Value>, Value)> = HashSet::new();
-    for operation in operations.iter_mut().filter(|operation| !observes(operation)) {
-        if result_differs(operation)
-            && let Outcome::Ok(result) = &operation.outcome
-        {
-            operation.input = result.clone();
-        }
-        if matches!(operation.outcome, Outcome::Ok(_)) {
-            written.insert((operation.key.clone(), operation.input.clone()));
-        }
-    }
-
-    let fits = |given: &Value, seen: &Value| match part {
-        Some(part) => seen.as_list().and_then(|it| it.get(part)) == Some(given),
-        None => *given == Value::Null,
-    };
-    let is_open = |operation: &Operation| {
-        operation.outcome == Outcome::Unknown
-            && matches!(&*operation.f, "write" | "put" | "enqueue")
-    };
-
-    let mut open: HashMap<Option<Value>, Vec<usize>> = HashMap::new();
-    for (place, operation) in operations.iter().enumerate().filter(|(_, it)| is_open(it)) {
-        open.entry(operation.key.clone()).or_default().push(place);
-    }
-
-    let mut seen: Vec<(Point, Option<Value>, Value)> = operations
-        .iter()
-        .filter(|operation| matches!(&*operation.f, "read" | "get" | "dequeue"))
-        .filter_map(|it| Some((it.completed?, it.key.clone(), result(it)?.clone())))
-        .filter(|(_, _, value)| *value != Value::Null)
-        .collect();
-    seen.sort_unstable();
-
-    for (at, key, value) in seen {
-        if written.contains(&(key.clone(), value.clone())) {
-            continue;
-        }
-        let Some(places) = open.get_mut(&key) else { continue };
-        let fitting = places.iter().position(|&place| {
-            operations[place].invoked < at && fits(&operations[place].input, &value)
-        });
-        if let Some(fitting) = fitting {
-            operations[places.remove(fitting)].input = value.clone();
-            written.insert((key, value));
-        }
-    }
-
-    // The remaining indeterminate writes get unique values that nothing observes.
-    for place in open.into_values().flatten() {
-        operations[place].input = Value::Other(format!("(chosen by the server, {place})").into());
-    }
-    operations
-}
-
 /// Reduces each result of a read to its element at `part`.
 fn project_reads(operations: &[Operation], part: usize) -> Vec<Operation> {
     let take = |value: &Value| value.as_list().and_then(|it| it.get(part)).unwrap_or(value).clone();
@@ -452,7 +326,37 @@ fn expand_drains(operations: Vec<Operation>) -> Result<Vec<Operation>, String> {
 }
 
 impl Rules<'_> {
-    fn check(&self, operations: Vec<Operation>, note: Option<String>) -> Result<Checked, String> {
+    /// The values that an object may hold before any update.
+    pub fn initial_values(&self, operations: &[Operation]) -> HashSet<Value> {
+        let kind = match self.model {
+            Model::Standard(kind) => kind,
+            Model::UnorderedQueue => ModelKind::Queue,
+        };
+        let mut values = HashSet::from([Value::Null]);
+        if kind == ModelKind::KvAppend {
+            values.insert("".into());
+        }
+
+        let Some(init) = self.init else { return values };
+        let (spec, overrides) = init.resolve(kind, sample_key(operations).as_ref());
+        for state in overrides.into_iter().map(|(_, state)| state).chain(spec.init) {
+            match state.items().filter(|_| kind == ModelKind::Queue) {
+                Some(elements) => values.extend(elements.iter().cloned()),
+                None => _ = values.insert(state),
+            }
+        }
+        values
+    }
+
+    /// Checks one interpretation of the operations.
+    ///
+    /// # Errors
+    /// As for [`judge`].
+    pub fn check(
+        &self,
+        operations: Vec<Operation>,
+        note: Option<String>,
+    ) -> Result<Checked, String> {
         let history = History::from_operations(operations.clone());
         let verdict = self.judge_history(&history)?;
         if let Verdict::Violation(found) = &verdict
@@ -460,7 +364,14 @@ impl Rules<'_> {
         {
             return Err(ambiguity);
         }
-        Ok(Checked { verdict, operations, note, drops_versions: false })
+        Ok(Checked {
+            verdict,
+            operations,
+            note,
+            drops_versions: false,
+            has_other_results: false,
+            doubt: None,
+        })
     }
 
     /// Checks operations without normalising them.

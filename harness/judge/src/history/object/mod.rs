@@ -7,6 +7,7 @@ mod absent_values;
 mod buffered;
 mod dialect;
 mod earliest;
+mod extended;
 mod full_counterexample;
 mod headline;
 pub(super) mod initial_value;
@@ -87,7 +88,7 @@ pub struct Judged {
     initial: Option<Value>,
     /// The number of clients of a run, which maps processes to client names.
     pub clients: Option<i64>,
-    /// `None` if the budget ran out before any verdict, or if two checkers disagree.
+    /// `None` if the budget ran out before any verdict, if two checkers disagree, or with a doubt.
     pub verdict: Option<Verdict>,
     /// `None` unless the history was read again after a violation.
     other_keys: Option<other_keys::OtherKeys>,
@@ -95,9 +96,14 @@ pub struct Judged {
     pub ignored: Option<Event>,
     /// The servers added metadata, such as versions, to the values, and it was not compared.
     pub drops_versions: bool,
+    /// Updates return more than an acknowledgement, and the check took that into account.
+    pub has_other_results: bool,
+    /// Why there is no verdict, if results are not understood.
+    doubt: Option<String>,
     /// A remark to append to the check's reason.
     pub note: Option<String>,
-    /// Only some operations have keys, or a result may be a sentinel for an absent value.
+    /// Only some operations have keys, a result may be a sentinel for an absent value, or an update
+    /// returns something other than its argument.
     pub is_ambiguous: bool,
     /// How far the history was read.
     pub extent: Extent,
@@ -125,6 +131,8 @@ impl Judged {
             other_keys: None,
             ignored: None,
             drops_versions: false,
+            has_other_results: false,
+            doubt: None,
             note: None,
             is_ambiguous: false,
             extent,
@@ -153,6 +161,7 @@ impl Judged {
             Some(Verdict::Unknown(it)) => {
                 findings::of_unknown(it, self.extent, watch.ended()).into()
             }
+            None if let Some(doubt) = &self.doubt => findings::of_open_question(doubt).into(),
             None if matches!(self.verification, Some(Err(_))) => {
                 findings::of_contradiction().into()
             }
@@ -254,8 +263,8 @@ pub fn judge(request: &CheckRequest<'_>, watch: &Arc<Watch>) -> Result<Judged, J
 
 impl CheckRequest<'_> {
     /// Whether a violation may be an artefact that normalisation removes: a log whose appends do
-    /// not return 0-based indexes, a mix of keyed and keyless operations, or sentinels for absent
-    /// values.
+    /// not return 0-based indexes, a mix of keyed and keyless operations, sentinels for absent
+    /// values, or values that the server extended.
     fn may_be_artefact(&self, judged: &Judged) -> bool {
         let is_log = judged.model == Model::Standard(ModelKind::Log);
         is_log && !self.is_of_run && self.source.is_lasting()
@@ -334,7 +343,9 @@ fn judge_normalised(
     let checked =
         buffered::judge(operations, &rules).map_err(|problem| request.refused(&problem))?;
     let mut judged = Judged {
-        verdict: Some(checked.verdict),
+        verdict: checked.doubt.is_none().then_some(checked.verdict),
+        doubt: checked.doubt,
+        has_other_results: checked.has_other_results,
         ignored: read.reading.dialect.ignored,
         note: match sentinel {
             Some((line, sentinel)) => {
@@ -431,7 +442,7 @@ fn conclude(read: PassResult<'_>) -> Result<Judged, JudgeError> {
     let Dialect { puts_scalar, puts_collection, collection_read, has_key, has_keyless, .. } =
         reading.dialect;
     let has_mixed_keys = has_key && has_keyless && kind != ModelKind::MultiRegister;
-    let is_ambiguous = has_mixed_keys || reading.dialect.has_sentinel;
+    let mut is_ambiguous = has_mixed_keys || reading.dialect.has_sentinel;
     if let (ModelKind::CasRegister, None, Some(line), true, false) =
         (kind, request.model, collection_read, puts_scalar, puts_collection)
     {
@@ -445,9 +456,13 @@ fn conclude(read: PassResult<'_>) -> Result<Judged, JudgeError> {
 
     let refused = |error: &dyn std::fmt::Display| request.refused(error);
     let (verdict, verification) = match reading.sink {
-        Sink::Stream(stream) => (stream.finish().map_err(|error| refused(&error))?, None),
+        Sink::Stream(stream) => {
+            is_ambiguous |= stream.other_answer().is_some();
+            (stream.finish().map_err(|error| refused(&error))?, None)
+        }
         Sink::Buffer(builder) => {
             let history = with_canonical_names(kind, builder.finish());
+            is_ambiguous |= history.operations().iter().any(extended::result_differs);
             let budget = &reading.budget;
             let sample_key = buffered::sample_key(history.operations());
             let natural = (ModelSpec::natural(kind), Vec::new());

@@ -13,6 +13,7 @@ use checker::verdict::{Verdict, Violation};
 use cluster::words::plural;
 
 use super::buffered::{self, Rules};
+use super::extended::result_differs;
 use super::reading::{Sink, read};
 use super::{CheckRequest, Judged, earliest, prepare};
 use crate::finding::Examined;
@@ -132,6 +133,8 @@ fn check(
     drop(history);
     prepare(request, model, &mut operations, watch).ok()?;
 
+    let has_other_results = |operations: &[Operation]| operations.iter().any(result_differs);
+    let is_extended = !request.is_of_run && has_other_results(&operations);
     let rules = request.rules(model, budget);
     for key in by_key(operations, &claimed) {
         let completions = completions(&key.operations);
@@ -140,13 +143,15 @@ fn check(
             continue;
         }
 
+        // Only the results of a key's own updates show how to interpret its reads.
+        let is_understood = !is_extended || has_other_results(&key.operations);
         match check_key(key, &rules, request.is_of_run) {
             Some(Verdict::Valid(_)) => {}
-            Some(Verdict::Violation(violation)) => {
+            Some(Verdict::Violation(violation)) if is_understood => {
                 found.place(&violation, &completions);
                 found.violations.push(*violation);
             }
-            Some(Verdict::Unknown(_)) | None => found.undecided += 1,
+            Some(Verdict::Violation(_) | Verdict::Unknown(_)) | None => found.undecided += 1,
         }
     }
     Some(found)
@@ -178,7 +183,11 @@ fn check_key(
             (checker::check_witnessed(&history, &spec, &claimed, &rules.budget).ok()?, operations)
         }
         _ if is_of_run => (rules.judge_history(&history).ok()?, operations),
-        _ => buffered::judge(operations, rules).ok().map(|it| (it.verdict, it.operations))?,
+        _ => {
+            let checked =
+                buffered::judge(operations, rules).ok().filter(|it| it.doubt.is_none())?;
+            (checked.verdict, checked.operations)
+        }
     };
 
     // Only a register's anomalies have names, and the earliest gives the key its name.

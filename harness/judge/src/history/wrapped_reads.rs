@@ -1,0 +1,108 @@
+//! Withdraws a violation if the reads return the written values within a structure, such as
+//! `{:value v :version n}`, and the checker compared them with the bare values.
+//!
+//! Only the results of updates can show what the structure means (see `object::extended`). Without
+//! them, each read would look like a read of an unwritten value.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+
+use checker::history::{Event, EventKind};
+use checker::value::Value;
+use results::history::{HistoryReader, HistorySource, is_transaction};
+use results::{Check, CheckVerdict};
+
+use super::wrapper;
+use crate::HistoryJudged;
+use crate::watch::Watch;
+
+/// What a model's reads return.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Returned {
+    /// One written value, as from a register.
+    Value,
+    /// A collection of written values, as from a set.
+    Elements,
+}
+
+/// Downgrades a violation to `unknown` if no read returns a bare value, and some read a wrapped one.
+pub fn qualify(
+    mut judged: HistoryJudged,
+    source: &HistorySource,
+    returned: Returned,
+    watch: &Arc<Watch>,
+) -> HistoryJudged {
+    if judged.is(CheckVerdict::Violation)
+        && source.is_lasting()
+        && let Some((line, value)) = first_wrapped(source, returned, watch)
+    {
+        let reason = format!(
+            "no read returns a value as it was written, but line {line} has one within {value}"
+        );
+        let doubt = Check::new(&judged.checks[0].name, CheckVerdict::Unknown, reason);
+        judged.checks = vec![doubt.with_advice("Record only the value of each read.").into()];
+    }
+    judged
+}
+
+/// The first wrapped value, with its line. `None` also if any read returns a bare value.
+fn first_wrapped(
+    source: &HistorySource,
+    returned: Returned,
+    watch: &Arc<Watch>,
+) -> Option<(u64, Value)> {
+    let (mut written, mut first) = (HashSet::new(), None);
+    let events = HistoryReader::open_source(source, &watch.for_reader()).ok()?;
+    for event in events.map_while(Result::ok) {
+        match event.kind {
+            EventKind::Invoke => {
+                written.extend(arguments(&event).into_iter().filter(|it| *it != Value::Null));
+            }
+            EventKind::Ok => {
+                for value in observations(&event, returned) {
+                    if written.contains(&value) {
+                        return None;
+                    }
+                    if first.is_none() && wrapper::wraps(&value, &|it| written.contains(it)) {
+                        first = Some((event.line, value));
+                    }
+                }
+            }
+            EventKind::Fail | EventKind::Info => {}
+        }
+    }
+    first
+}
+
+fn is_read(f: &str) -> bool {
+    matches!(f, "r" | "read" | "get" | "dequeue" | "drain")
+}
+
+/// The values of a transaction's reads, or else of its other micro-operations.
+fn of_steps(transaction: &Value, are_reads: bool) -> Vec<Value> {
+    let value = |step: &Value| match step.as_list()? {
+        [f, _, value] if f.as_name().is_some_and(is_read) == are_reads => Some(value.clone()),
+        _ => None,
+    };
+    transaction.as_list().unwrap_or_default().iter().filter_map(value).collect()
+}
+
+fn arguments(Event { f, value, .. }: &Event) -> Vec<Value> {
+    match value.as_list() {
+        _ if is_transaction(value) => of_steps(value, false),
+        _ if is_read(f) => Vec::new(),
+        Some([_, new]) if &**f == "cas" => vec![new.clone()],
+        _ => vec![value.clone()],
+    }
+}
+
+fn observations(Event { f, value, .. }: &Event, returned: Returned) -> Vec<Value> {
+    let results = match is_transaction(value) {
+        true => of_steps(value, true),
+        false => Vec::from_iter(is_read(f).then(|| value.clone())),
+    };
+    match returned == Returned::Elements || &**f == "drain" {
+        true => results.iter().flat_map(|it| it.items().unwrap_or_default().to_vec()).collect(),
+        false => results,
+    }
+}
