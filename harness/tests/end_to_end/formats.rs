@@ -203,7 +203,12 @@ const CASES: &[Case] = &[
         VIOLATION,
         "",
     ),
-    (&[("write", "1", ":type :ok"), ("read", "nil", ":type :fail :error :timeout")], "", VALID, ""),
+    (
+        &[("write", "1", ":type :ok"), ("read", "nil", ":type :fail :error :timeout")],
+        "--min-ok 0",
+        VALID,
+        "",
+    ),
     // These histories are not register histories, and some of them match no model.
     (
         &[
@@ -308,7 +313,7 @@ const CASES: &[Case] = &[
     ),
     (
         &[("enqueue", "1", ":type :ok"), ("drain", "nil", ":type :info :value :crashed")],
-        "",
+        "--min-ok 0",
         VALID,
         "",
     ),

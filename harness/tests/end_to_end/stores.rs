@@ -146,7 +146,7 @@ fn archives_that_cannot_be_judged_say_why() {
         ("mac.zip", VALID, "1 judged: 1 valid"),
         (".", USAGE, "./cut.zip: cannot unpack"),
         (".", USAGE, "./run.zip/r (a run in an archive, to be unpacked first)"),
-        (".", USAGE, "./mac.zip/a.edn (a copy)"),
+        (". --verbose", USAGE, "./mac.zip/a.edn (a copy)"),
         // A refused archive does not stop the others from being judged.
         ("cut.zip mac.zip", USAGE, "1 judged: 1 valid"),
     ] {

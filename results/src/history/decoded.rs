@@ -40,7 +40,9 @@ fn check(start: &[u8]) -> Result<(), Unsupported> {
 
     let has_only_cr = memchr::memchr2(b'\n', 0, start).is_none()
         && memchr::memchr(b'\r', start.trim_ascii_end()).is_some();
-    if has_only_cr { Err(Unsupported::BareCr) } else { Ok(()) }
+    // The start may end within a character.
+    let is_text = str::from_utf8(start).err().is_none_or(|it| it.error_len().is_none());
+    if has_only_cr && is_text { Err(Unsupported::BareCr) } else { Ok(()) }
 }
 
 /// Drops trailing zeros, which come from preallocation or tape-block padding. A run of zeros is

@@ -18,8 +18,6 @@ use crate::syscalls::{tcp, udp};
 /// The bits of `futex`'s second argument that hold the operation. `libc::FUTEX_CMD_MASK` would also
 /// remove flags that the tracer lacks.
 pub(super) const FUTEX_OPERATION: c_int = 0x7f;
-/// The bits of `socket`'s second argument that hold the type.
-pub(super) const SOCK_TYPE_MASK: c_int = 0xf;
 
 // The `libc` crate lacks these, or has glibc's value instead of the kernel's.
 const O_LARGEFILE: c_int = 0o100_000;
@@ -127,7 +125,7 @@ const RULES: &[Rule] = &[
     ),
     //
     // Sockets.
-    refusing(Errno::EINVAL, &[(libc::SYS_socket, 1)], SOCK_TYPE_MASK | SOCKET_FLAGS),
+    refusing(Errno::EINVAL, &[(libc::SYS_socket, 1)], tcp::SOCK_TYPE_MASK | SOCKET_FLAGS),
     refusing(Errno::EINVAL, &[(libc::SYS_accept4, 3)], SOCKET_FLAGS),
     // The simulated network has no urgent data, and does not join sends into one datagram.
     Rule { target: Target::SimulatedTcp, ..refusing(Errno::EOPNOTSUPP, SENDS, !libc::MSG_OOB) },

@@ -27,12 +27,14 @@ use crate::network::socket::{
 use crate::network::tcp::TcpState;
 use crate::scheduler::wakeups::any_ready;
 use crate::syscalls::action::Action;
-use crate::syscalls::flags::SOCK_TYPE_MASK;
 use crate::syscalls::poll::ERR_OR_HUP;
 use crate::syscalls::read::sys_read;
 use crate::syscalls::socket_io::block_until_timeout;
 use crate::syscalls::udp::choose_port;
 use crate::tracee;
+
+/// The bits of `socket`'s second argument that hold the type.
+pub(super) const SOCK_TYPE_MASK: i32 = 0xf;
 
 /// Substitutes `AF_UNIX` for TCP.
 pub(super) fn sys_socket(

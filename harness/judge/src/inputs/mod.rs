@@ -248,12 +248,18 @@ impl Discovery {
             |it: &HistorySource| it.content() == Content::History || it.is_unsupported_text();
         let Some(best) = forms.find(is_history) else { return };
 
-        entries.retain(|entry, _| {
-            let repeats = jepsen_rank(entry).is_some() || *entry == path.join(JEPSEN_KEYS);
-            if repeats && entry != best.name() {
-                self.skip(entry, Why::Duplicate("another form of its test's history"));
+        entries.retain(|name, entry| {
+            let repeats = jepsen_rank(name).is_some() || *name == path.join(JEPSEN_KEYS);
+            // `results.edn` may consist of the operations of a counterexample.
+            let is_result = is_own(name)
+                && matches!(entry, Entry::File(Some(it)) if it.content() != Content::History);
+            match (repeats, is_result) {
+                _ if name == best.name() => {}
+                (true, _) => self.skip(name, Why::Duplicate("another form of its test's history")),
+                (false, true) => self.skip(name, Why::OtherContent),
+                (false, false) => return true,
             }
-            !repeats && !is_own(entry)
+            false
         });
         self.subjects.push(Subject::History(best.with_jepsen_log(log)));
     }

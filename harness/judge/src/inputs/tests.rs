@@ -51,7 +51,7 @@ INFO jepsen.util: 1\t:invoke\t:read\tnil\nINFO jepsen.util: 1\t:ok\t:read\tX\n",
 /// The formats whose lines are all operations, so that they can be recognised without their start.
 const LINE_FORMATS: [usize; 3] = [0, 5, 7];
 
-const OTHER_FILES: [(&str, &[u8]); 8] = [
+const OTHER_FILES: [(&str, &[u8]); 9] = [
     ("settings.json", b"{\"nodes\": 3}\n"),
     ("package.json", b"{\n  \"type\": \"module\",\n  \"process\": \"server\"\n}\n"),
     ("run.json", b"{\"nodes\": 3}\n"),
@@ -61,6 +61,7 @@ const OTHER_FILES: [(&str, &[u8]); 8] = [
 {\"process\":0,\"type\":\"invoke\",\"f\":\"read\"}\n\nThe tests write them.\n",
     ),
     ("server", b"\x7fELF\x02\x01\x01\0\0\0\0\0\0\0\0\0\x03\0>\0\x01"),
+    ("key", b"\x9c\r\xe1\x02\xff\x17"),
     ("db.log", b"INFO opening /opt/jepsen/data\nINFO ready\n"),
     ("config.toml", b"[server]\nport = 1\n"),
     (".gitkeep", b""),

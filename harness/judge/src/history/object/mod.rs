@@ -14,6 +14,7 @@ pub(super) mod initial_value;
 mod names;
 mod other_keys;
 mod reading;
+mod rules;
 mod stale;
 mod verification;
 
@@ -37,10 +38,10 @@ use super::tally::Tally;
 use crate::JudgeError;
 use crate::finding::{Checked, Finding, Findings};
 use crate::watch::Watch;
-use buffered::Rules;
 use dialect::Dialect;
 use full_counterexample::{FullCounterexample, full_counterexample};
 use reading::{PassResult, Sink, read};
+use rules::Rules;
 use verification::check_and_verify;
 
 /// Proposes a linearization order, as indexes into the history's operations.
@@ -464,7 +465,7 @@ fn conclude(read: PassResult<'_>) -> Result<Judged, JudgeError> {
             let history = with_canonical_names(kind, builder.finish());
             is_ambiguous |= history.operations().iter().any(extended::result_differs);
             let budget = &reading.budget;
-            let sample_key = buffered::sample_key(history.operations());
+            let sample_key = rules::sample_key(history.operations());
             let natural = (ModelSpec::natural(kind), Vec::new());
             let (spec, overrides) = request
                 .init

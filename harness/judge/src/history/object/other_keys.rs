@@ -12,9 +12,10 @@ use checker::value::Value;
 use checker::verdict::{Verdict, Violation};
 use cluster::words::plural;
 
-use super::buffered::{self, Rules};
+use super::buffered;
 use super::extended::result_differs;
 use super::reading::{Sink, read};
+use super::rules::Rules;
 use super::{CheckRequest, Judged, earliest, prepare};
 use crate::finding::Examined;
 use crate::history::findings::Extent;

@@ -8,7 +8,7 @@ use checker::value::Value;
 
 use super::{is_cas, is_update, new_value, observation, result_differs};
 use crate::history::init::Init;
-use crate::history::object::buffered::{Rules, result};
+use crate::history::object::rules::{Rules, result};
 use crate::history::wrapper::Wrapper;
 
 /// How the stored values relate to the arguments of updates.

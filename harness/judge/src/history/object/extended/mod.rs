@@ -14,7 +14,7 @@ use checker::history::{Operation, Outcome};
 use checker::value::Value;
 
 use super::absent_values::returns_observation;
-use super::buffered::{Checked, Rules, result};
+use super::rules::{Checked, Rules, result};
 use crate::history::wrapper::{self, Wrapper};
 use attribution::{Attribution, Stored};
 use translation::Translation;
