@@ -33,6 +33,9 @@ use crate::syscalls::socket_io::block_until_timeout;
 use crate::syscalls::udp::choose_port;
 use crate::tracee;
 
+/// The bits of `socket`'s second argument that hold the type.
+pub(super) const SOCK_TYPE_MASK: i32 = 0xf;
+
 /// Substitutes `AF_UNIX` for TCP.
 pub(super) fn sys_socket(
     kernel: &mut Kernel,
@@ -55,7 +58,7 @@ pub(super) fn sys_socket(
     }
 
     let is_v6 = r.arg(0) as i32 == libc::AF_INET6;
-    let is_stream = r.arg(1) as i32 & 0xf == libc::SOCK_STREAM;
+    let is_stream = r.arg(1) as i32 & SOCK_TYPE_MASK == libc::SOCK_STREAM;
     if !is_stream || !(is_v6 || r.arg(0) as i32 == libc::AF_INET) {
         return Ok(Action::Passthrough);
     }
@@ -79,7 +82,11 @@ fn cookie_of(kernel: &Kernel, at: usize, descriptor: u64) -> Option<Cookie> {
 }
 
 /// The simulated socket behind a descriptor, if any.
-fn socket_of(kernel: &mut Kernel, at: usize, descriptor: u64) -> Option<(Cookie, Socket)> {
+pub(super) fn socket_of(
+    kernel: &mut Kernel,
+    at: usize,
+    descriptor: u64,
+) -> Option<(Cookie, Socket)> {
     let cookie = cookie_of(kernel, at, descriptor)?;
     Some((cookie, kernel.network.socket(cookie)?.clone()))
 }
