@@ -41,11 +41,30 @@ pub fn claim(path: &Path, is_ours: impl Fn(&Path) -> bool) -> Result<(), Error> 
 
 /// Recognises whitewater's files of one kind by a text near their start.
 pub fn marked(mark: &str) -> impl Fn(&Path) -> bool {
-    move |path| {
-        let mut head = Vec::new();
-        let _ = File::open(path).and_then(|it| it.take(HEAD_BYTES).read_to_end(&mut head));
-        String::from_utf8_lossy(&head).contains(mark)
-    }
+    move |path| String::from_utf8_lossy(&head(path)).contains(mark)
+}
+
+/// Recognises a file without a mark by another that whitewater always writes after it.
+pub fn unchanged_since(later: &Path) -> impl Fn(&Path) -> bool {
+    let modified = |path: &Path| path.metadata().and_then(|it| it.modified()).ok();
+    let limit = modified(later);
+    move |path| modified(path).zip(limit).is_some_and(|(time, limit)| time <= limit)
+}
+
+/// Recognises a file that whitewater creates empty, and then fills.
+pub fn empty_or(is_ours: impl Fn(&Path) -> bool) -> impl Fn(&Path) -> bool {
+    move |path| path.metadata().is_ok_and(|it| it.len() == 0) || is_ours(path)
+}
+
+/// Recognises binary files by these bytes at this offset.
+pub fn with_magic(offset: usize, magic: &[u8]) -> impl Fn(&Path) -> bool {
+    move |path| head(path).get(offset..).is_some_and(|it| it.starts_with(magic))
+}
+
+fn head(path: &Path) -> Vec<u8> {
+    let mut head = Vec::new();
+    let _ = File::open(path).and_then(|it| it.take(HEAD_BYTES).read_to_end(&mut head));
+    head
 }
 
 /// Whether there is nothing at `path`, or a link to a run or a soak beside it.
@@ -53,7 +72,8 @@ pub(crate) fn is_free_for_link(path: &Path) -> bool {
     let Ok(target) = fs::read_link(path) else { return is_free(path, |_| false) };
 
     // A soak resumes under any name that it was given.
-    let is_renamed_soak = target.iter().count() == 1 && path.join("plan.json").is_file();
+    let is_renamed_soak = target.iter().count() == 1
+        && ["plan.json", "runs.jsonl"].iter().all(|it| path.join(it).is_file());
     is_renamed_soak || target.to_str().is_some_and(|it| it.parse::<RunId>().is_ok())
 }
 

@@ -167,7 +167,9 @@ fn seed(given: Option<u64>, out: &Path) -> anyhow::Result<u64> {
     let seed = given.or(stored).unwrap_or_else(machine::fresh_seed);
     std::fs::create_dir_all(out).with_context(|| format!("cannot create {}", shown(out)))?;
     if stored != Some(seed) {
-        results::derived::claim(&path, |_| stored.is_some())?;
+        // A number alone does not show who wrote it.
+        let is_ours = |_: &Path| stored.is_some() && search::score::has_trials(out);
+        results::derived::claim(&path, is_ours).map_err(usage)?;
         write_atomically(&path, format!("{seed}\n").as_bytes())?;
     }
     Ok(seed)

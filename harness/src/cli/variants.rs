@@ -99,6 +99,7 @@ pub fn rate(
     let stop = listen(&runtime);
     // Use a separate directory, so that `latest` still points to the recorded run afterwards.
     let out = out.join("variants");
+    let is_own_folder = results::derived::is_free(&out, |_| false);
     let launcher = Launcher {
         should_stop: &|| stop.load(Ordering::Relaxed),
         ..Launcher::new(&replay.prepared, &out, runtime.handle())
@@ -148,7 +149,9 @@ pub fn rate(
         true
     });
     results::run_dir::unlink_latest(&out);
-    let _ = std::fs::remove_dir(&out);
+    if is_own_folder {
+        let _ = std::fs::remove_dir(&out);
+    }
 
     let recurrence = results.recurrence(before);
     let recurrence = match recurrence.known_rate() {

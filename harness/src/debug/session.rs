@@ -127,7 +127,7 @@ impl Attachment<'_> {
 
     /// Keeps a script that connects any gdb in `file`, until the session ends.
     pub fn listen(&self, file: &Path, announce: impl FnOnce()) -> anyhow::Result<()> {
-        let script = format!("source {}/connect.gdb\n", self.dir);
+        let script = format!("{CONNECTS}\nsource {}/connect.gdb\n", self.dir);
         results::write_atomically(file, script.as_bytes())?;
         announce();
         foreground::wait_for_interrupt_or(|| self.is_over.load(SeqCst));
@@ -135,6 +135,9 @@ impl Attachment<'_> {
         Ok(())
     }
 }
+
+/// The first line of the script of [`Attachment::listen`].
+pub const CONNECTS: &str = "# Connects gdb to a session of `whitewater debug`.";
 
 pub struct Served<T> {
     /// The exit code that the last replay has returned.

@@ -214,8 +214,8 @@ fn an_editor_connects_through_a_private_socket_and_interrupts() {
     };
     let running = listen();
     let script = std::fs::read_to_string(scene.path("whitewater.gdb")).unwrap();
-    let socket =
-        std::path::Path::new(script.trim().trim_start_matches("source ")).with_file_name("socket");
+    let socket = std::path::Path::new(script.trim().split_once("source ").unwrap().1)
+        .with_file_name("socket");
     assert!(socket.exists());
     assert_eq!(socket.parent().unwrap().metadata().unwrap().permissions().mode() & 0o777, 0o700);
 

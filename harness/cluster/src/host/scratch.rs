@@ -8,6 +8,7 @@ use std::fs::{File, OpenOptions};
 use std::io;
 use std::path::Path;
 
+use results::derived;
 use tempfile::TempDir;
 
 /// The name of the lock file. The file gets this name only after it is locked, so that a sweep
@@ -46,7 +47,11 @@ impl Scratch {
         }
     }
 
-    fn new_in(parent: &Path, purpose: &str) -> io::Result<Scratch> {
+    /// Like [`Scratch::new`], in a given directory.
+    ///
+    /// # Errors
+    /// As for [`Scratch::new`].
+    pub fn new_in(parent: &Path, purpose: &str) -> io::Result<Scratch> {
         let prefix = format!("whitewater-{purpose}-");
         sweep(parent, &prefix);
         let dir = tempfile::Builder::new().prefix(&prefix).tempdir_in(parent)?;
@@ -65,7 +70,9 @@ impl Scratch {
 fn sweep(parent: &Path, prefix: &str) {
     let Ok(entries) = std::fs::read_dir(parent) else { return };
     for entry in entries.flatten() {
-        if !entry.file_name().to_string_lossy().starts_with(prefix) {
+        // The parent may be a directory of the user's, but our lock is always empty.
+        let is_ours = || derived::is_free(&entry.path().join(LOCK), derived::empty_or(|_| false));
+        if !entry.file_name().to_string_lossy().starts_with(prefix) || !is_ours() {
             continue;
         }
         let lock = OpenOptions::new().write(true).open(entry.path().join(LOCK));

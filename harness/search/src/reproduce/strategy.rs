@@ -248,8 +248,9 @@ impl Reproduction {
     ) -> Result<Outcome, UsageError> {
         let failed = |error| usage(format!("cannot write to {}: {error}", results::shown(out)));
         // A killed search leaves this directory, which can be deleted.
-        let scratch = out.join(format!(".replay-{}", std::process::id()));
-        fs::create_dir_all(&scratch).map_err(failed)?;
+        fs::create_dir_all(out).map_err(failed)?;
+        let scratch =
+            tempfile::Builder::new().prefix(".replay-").tempdir_in(out).map_err(failed)?;
 
         let interrupts = &self.interrupts;
         let began = Instant::now();
@@ -277,7 +278,12 @@ impl Reproduction {
         execute(&mut search, workers, |Attempt { tactic, origin, scenario }| {
             let seed = origin.seed;
             let run = |it: Prepared| {
-                runtime.block_on(it.run(seed, &scratch, interrupts.receiver(seed), &mut Unwatched))
+                runtime.block_on(it.run(
+                    seed,
+                    scratch.path(),
+                    interrupts.receiver(seed),
+                    &mut Unwatched,
+                ))
             };
             AttemptResult { tactic, origin, finished: self.prepare(scenario).and_then(run) }
         });
@@ -293,7 +299,6 @@ impl Reproduction {
             hit.verdict.write(&hit.run.verdict()).map_err(usage)?;
             hit.run.make_latest(out).map_err(usage)?;
         }
-        let _ = fs::remove_dir_all(&scratch);
         Ok(outcome)
     }
 

@@ -15,9 +15,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
+use cluster::host::scratch::Scratch;
+use cluster::secrets::{Quoting, seen};
 use cluster::words::{plural, shown};
 use results::manifest::file_digest;
-use results::{Settings, exit_code};
+use results::{Settings, derived, exit_code};
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use workloads::random::Stream;
@@ -138,11 +140,13 @@ impl Score<'_> {
         }
 
         let shard = format!("{}-of-{}", self.shard.number, self.shard.of);
-        let running = self.out.join(format!("running.{shard}"));
         let path = self.out.join(format!("trials.{shard}.jsonl"));
+        derived::claim(&path, is_log).map_err(usage)?;
         let log = OpenOptions::new().append(true).create(true).open(&path);
         let mut log = log.with_context(|| format!("cannot open {}", shown(&path)))?;
         log.try_lock().map_err(|_| usage(format!("another score writes {}", shown(&path))))?;
+        let running = Scratch::new_in(self.out, "score");
+        let running = running.with_context(|| format!("cannot write to {}", shown(self.out)))?;
 
         let order =
             (0..self.tries as usize).flat_map(|at| (0..cases.len()).map(move |case| (at, case)));
@@ -156,7 +160,7 @@ impl Score<'_> {
                 continue;
             }
 
-            let Some(outcomes) = self.trial(&due, attempt, &running)? else { break };
+            let Some(outcomes) = self.trial(&due, attempt, running.path())? else { break };
             for (case, outcome) in due.into_iter().zip(outcomes) {
                 let PlannedTrial { key, first_seed } = case.trials[attempt].clone();
                 let (bug, search, traces) =
@@ -174,7 +178,6 @@ impl Score<'_> {
                 done.insert(line.key, line.outcome);
             }
         }
-        let _ = fs::remove_dir_all(running);
 
         let row = |case: &Case<'_>| {
             let trials: Vec<_> = case.trials.iter().filter_map(|it| done.get(&it.key)).collect();
@@ -244,7 +247,9 @@ impl Score<'_> {
                     &*version,
                     &program,
                 );
-                let digest = blake3::hash(&serde_json::to_vec(&all).expect("settings are JSON"));
+                // A stored key must not let its reader test a guess at a secret.
+                let text = serde_json::to_string(&all).expect("settings are JSON");
+                let digest = blake3::hash(seen::mask().record(&text, Quoting::None).as_bytes());
                 PlannedTrial { key: format!("{:.24}", digest.to_hex().as_str()), first_seed }
             };
 
@@ -287,7 +292,10 @@ impl Score<'_> {
             bugs.iter().zip(&finds).filter_map(|(bug, it)| Some((bug, it.run.as_ref()?)))
         {
             let name = list::folder_of(&bug.name);
-            // A directory that exists is not replaced.
+            // `rename` would replace an empty directory.
+            if !derived::is_free(&found.join(&name), |_| false) {
+                continue;
+            }
             let _ = fs::create_dir_all(&found).and_then(|()| match kept.get(run) {
                 Some(other) => std::os::unix::fs::symlink(other, found.join(&name)),
                 None => fs::rename(run, found.join(&name)).map(|()| _ = kept.insert(run, name)),
@@ -299,17 +307,32 @@ impl Score<'_> {
     }
 }
 
-/// The finished trials of all shards in a directory. A damaged line is skipped, so its trial is
-/// repeated.
-fn read(out: &Path) -> BTreeMap<String, Outcome> {
-    let is_log = |path: &PathBuf| {
+/// Whether a file is a log of trials. A kill or a full disk may have cut its first line.
+fn is_log(path: &Path) -> bool {
+    const START: &[u8] = b"\n{\"key\":";
+    let is_cut = path.metadata().is_ok_and(|it| it.len() < START.len() as u64)
+        && fs::read(path).is_ok_and(|it| START.starts_with(&it));
+    is_cut || derived::marked("\"first_seed\":")(path) || derived::with_magic(0, START)(path)
+}
+
+/// Whether an earlier score has used this directory.
+pub fn has_trials(out: &Path) -> bool {
+    logs(out).any(|it| it.is_file() && is_log(&it))
+}
+
+fn logs(out: &Path) -> impl Iterator<Item = PathBuf> {
+    let has_name = |path: &PathBuf| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         name.starts_with("trials.") && name.ends_with(".jsonl")
     };
-    let files =
-        fs::read_dir(out).into_iter().flatten().flatten().map(|it| it.path()).filter(is_log);
+    fs::read_dir(out).into_iter().flatten().flatten().map(|it| it.path()).filter(has_name)
+}
+
+/// The finished trials of all shards in a directory. A damaged line is skipped, so its trial is
+/// repeated.
+fn read(out: &Path) -> BTreeMap<String, Outcome> {
     let mut done = BTreeMap::new();
-    for text in files.filter_map(|path| fs::read(path).ok()) {
+    for text in logs(out).filter_map(|path| fs::read(path).ok()) {
         let lines =
             text.split(|byte| *byte == b'\n').filter_map(|it| serde_json::from_slice(it).ok());
         done.extend(lines.map(|it: Line| (it.key, it.outcome)));

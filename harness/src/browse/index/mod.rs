@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use results::derived::{self, empty_or, with_magic};
 use rusqlite::Connection;
 use rusqlite::hooks::{AuthAction, AuthContext, Authorization};
 use rusqlite::types::ValueRef;
@@ -98,6 +99,22 @@ impl Progress {
     }
 }
 
+/// Whether SQLite may use the index's file, and the files that it keeps beside a database.
+fn are_names_free(folder: &Path) -> bool {
+    /// From "Database File Format" in SQLite's documentation.
+    const APPLICATION_OFFSET: usize = 68;
+    const JOURNAL_MAGIC: [u8; 8] = [0xd9, 0xd5, 0x05, 0xf9, 0x20, 0xa1, 0x63, 0xd7];
+
+    let path = |suffix: &str| folder.join(format!("{FILE}{suffix}"));
+    let application = (APPLICATION as u32).to_be_bytes();
+    // A journal gets its magic number when it is synced.
+    let is_journal = |it: &Path| with_magic(0, &JOURNAL_MAGIC)(it) || with_magic(0, &[0; 8])(it);
+
+    derived::is_free(&path(""), empty_or(with_magic(APPLICATION_OFFSET, &application)))
+        && derived::is_free(&path("-journal"), empty_or(is_journal))
+        && derived::is_free(&path("-wal"), |_| false)
+}
+
 /// The runs in a folder.
 pub struct Index {
     db: Connection,
@@ -114,13 +131,14 @@ impl Index {
         Index::of_found(&Found::in_folder(named)?, &Progress::default())
     }
 
-    /// Indexes a scan. The index is in memory if the folder is read-only, or is itself a run or a
-    /// soak, which must not be modified.
+    /// Indexes a scan. The index is in memory if the folder is read-only, if a file of the user's
+    /// has its name, or if the folder is itself a run or a soak, which must not be modified.
     ///
     /// # Errors
     /// SQLite fails even in memory.
     pub fn of_found(found: &Found, progress: &Progress) -> Result<Index, String> {
-        let path = match found.sources.iter().any(|source| source.name.is_empty()) {
+        let is_source = found.sources.iter().any(|source| source.name.is_empty());
+        let path = match is_source || !are_names_free(&found.folder) {
             true => PathBuf::from(":memory:"),
             false => found.folder.join(FILE),
         };
@@ -153,11 +171,6 @@ impl Index {
 
         let changes = db.transaction_with_behavior(rusqlite::TransactionBehavior::Immediate)?;
         let number = |pragma| changes.query_row(pragma, [], |row| row.get::<_, i64>(0));
-        let tables = number("SELECT count(*) FROM sqlite_schema")?;
-        if tables > 0 && number("PRAGMA application_id")? != APPLICATION {
-            // Never modify another program's database.
-            return Err(rusqlite::Error::InvalidQuery);
-        }
         let checked: String = changes.query_row("PRAGMA quick_check(1)", [], |row| row.get(0))?;
         if checked != "ok" {
             let damaged = rusqlite::ffi::Error::new(rusqlite::ffi::SQLITE_CORRUPT);

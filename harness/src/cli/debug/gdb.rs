@@ -121,7 +121,7 @@ pub(super) fn attach(
     report["pid"] = json!(origin.pid);
     report["pids"] = json!(origin.pids);
 
-    let Some(file) = &arguments.listen else {
+    let Some(file) = &arguments.listen_file() else {
         return super::run_tool(attachment.gdb(&arguments.ex), arguments.format, report);
     };
     let announce = || {

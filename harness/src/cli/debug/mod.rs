@@ -52,10 +52,10 @@ pub struct Arguments {
     /// Run this gdb command and exit; repeatable. Implies --gdb.
     #[arg(long, value_name = "COMMAND", conflicts_with_all = ["exec", "pid", "listen"])]
     ex: Vec<String>,
-    /// Wait for an editor's gdb, which connects with `source FILE`.
-    #[arg(long, value_name = "FILE", num_args = 0..=1, default_missing_value = "whitewater.gdb")]
+    /// Wait for an editor's gdb, which connects with `source FILE` [default: whitewater.gdb].
+    #[arg(long, value_name = "FILE")]
     #[arg(group = "tool", conflicts_with = "core")]
-    listen: Option<PathBuf>,
+    listen: Option<Option<PathBuf>>,
     /// Print the node's process id for another debugger, and wait for Ctrl-C.
     #[arg(long, group = "tool")]
     pid: bool,
@@ -81,6 +81,13 @@ impl Arguments {
     fn core_file(&self) -> Option<PathBuf> {
         let default = || results::derived::free_name("core".as_ref(), |_| false);
         self.core.clone().map(|named| named.unwrap_or_else(default))
+    }
+
+    /// A killed session leaves its script behind, which the next one replaces.
+    fn listen_file(&self) -> Option<PathBuf> {
+        let is_ours = results::derived::marked(crate::debug::session::CONNECTS);
+        let default = || results::derived::free_name("whitewater.gdb".as_ref(), is_ours);
+        self.listen.clone().map(|named| named.unwrap_or_else(default))
     }
 
     fn uses_gdb(&self) -> bool {
@@ -288,7 +295,8 @@ fn check(arguments: &Arguments) -> Result<(), UsageError> {
     if arguments.syscalls.is_some() || arguments.before.is_some() {
         tracer::check_architecture().map_err(usage)?;
     }
-    for (flag, file) in [("--core", &arguments.core_file()), ("--listen", &arguments.listen)] {
+    for (flag, file) in [("--core", &arguments.core_file()), ("--listen", &arguments.listen_file())]
+    {
         let Some(file) = file else { continue };
         let file = std::path::absolute(file).map_err(usage)?;
         if (file.exists() && !file.is_file()) || !file.parent().is_some_and(|it| it.is_dir()) {
