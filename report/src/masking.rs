@@ -30,7 +30,19 @@ pub fn masked(page: &str, find: Find<'_>, replacement: &str) -> String {
         }
         rest = &rest[end..];
     }
-    out + &masked_markup(rest, find, replacement)
+    with_new_nonces(out + &masked_markup(rest, find, replacement))
+}
+
+/// A nonce is a hash of the page before masking, with which a reader could test a guess at a secret.
+/// Only the first policy is trusted, because it precedes all foreign text.
+fn with_new_nonces(page: String) -> String {
+    let policy = page.split_once("script-src").and_then(|(_, rest)| rest.split(';').next());
+    let sources = policy.unwrap_or_default().split('\'');
+    let nonces = sources.filter_map(|it| it.strip_prefix("nonce-"));
+    let nonces = Vec::from_iter(nonces.filter(|it| it.len() == 2 * blake3::OUT_LEN));
+
+    let replaced = |new: &str| nonces.iter().fold(page.clone(), |page, old| page.replace(old, new));
+    replaced(&blake3::hash(replaced("").as_bytes()).to_hex())
 }
 
 /// The text with `replacement` in place of each range.
@@ -74,6 +86,18 @@ fn masked_stream(stream: &str, find: Find<'_>) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_nonce_does_not_depend_on_a_secret() {
+        let page = |secret: &str| {
+            let nonce = blake3::hash(secret.as_bytes()).to_hex();
+            let page = format!("script-src 'nonce-{nonce}'; <script nonce={nonce}> {secret}");
+            let find = |text: &[u8]| Vec::from_iter(Some(text.len() - secret.len()..text.len()));
+            masked(&page, &find, "OMITTED")
+        };
+        assert_eq!(page("first"), page("second"));
+        assert!(!page("first").contains("nonce-'"));
+    }
 
     #[test]
     fn text_and_operations_are_masked_but_not_the_script() {

@@ -80,6 +80,9 @@ pub struct Internal {
     /// The files and programs that the run depends on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inputs: Option<Inputs>,
+    /// Whether the run was given secrets, and so has their fingerprints; unknown for earlier versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub has_secrets: Option<bool>,
     /// How each workload's history is checked; empty if `model` suffices.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub judged: Vec<Part>,
@@ -581,6 +584,11 @@ pub struct Inputs {
 }
 
 impl Inputs {
+    /// The digest in `programs` of a variable that a Compose file uses.
+    pub fn variable_digest(value: Option<&String>) -> String {
+        blake3::hash(format!("{value:?}").as_bytes()).to_hex().to_string()
+    }
+
     /// Identifies a build of the system by abbreviated digests, given the manifest's `binaries`.
     /// Users commit them, so variables, which may be secrets, are omitted.
     pub fn build(

@@ -143,10 +143,7 @@ fn compare(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
 
             if *format == Format::Text {
                 // A run without a digest is compared by its records alone.
-                let by_digest = match manifest.digest.is_empty() {
-                    true => difference.is_none().then_some(true).filter(|_| !was_cut_off),
-                    false => Some(digest_holds),
-                };
+                let by_digest = (!manifest.digest.is_empty()).then_some(digest_holds);
                 match (&causes, survival.as_ref().filter(|_| is_rebuilt)) {
                     (_, Some(survival)) if has_survived => {
                         if is_same {

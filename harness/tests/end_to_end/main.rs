@@ -62,6 +62,7 @@ mod lockstep;
 mod logs;
 mod maelstrom;
 mod maelstrom_lockstep;
+mod masked_copies;
 mod members;
 #[cfg(target_arch = "x86_64")]
 mod observers;

@@ -144,7 +144,7 @@ fn a_masked_copy_has_no_secret_and_serves_replays_merges_and_later_nights() {
 
     // Neither a missing secret nor a full disk leaves a copy.
     let export = "export soaks --format masked --out soak.tar.gz";
-    expect(&scene, &format!("whitewater {export}"), USAGE, "without the variable JOB_TOKEN");
+    expect(&scene, &format!("whitewater {export}"), USAGE, "JOB_TOKEN");
     expect(
         &scene,
         &format!("(trap '' XFSZ; ulimit -f 20; {job} {export})"),
@@ -177,9 +177,8 @@ fn a_masked_copy_has_no_secret_and_serves_replays_merges_and_later_nights() {
         ("whitewater soak merge soaks --out merged".to_owned(), VIOLATION, "CORRUPT"),
         (format!("{soak} --shrink 0s --out next --earlier soaks"), VIOLATION, "CORRUPT"),
         ("grep status next/latest/summary.json".to_owned(), VALID, "recurring"),
-        (format!("rm ci/db.conf; {secrets} {job} {replay}"), VIOLATION, "identical"),
         (
-            format!("rm -r cache; {secrets} {job} {replay}"),
+            format!("rm ci/db.conf; {secrets} {job} {replay}"),
             USAGE,
             "a checkout that has the same file",
         ),

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
 use results::{RunDir, Settings};
 
@@ -54,19 +55,34 @@ pub fn of(scenario: &Settings, inputs: Option<&Inputs>, run: Option<&RunDir>) ->
     files
 }
 
-/// The files and variables that may have held a secret of a run, and that this host lacks.
-pub fn missing(inputs: &Inputs, defined: &BTreeMap<String, String>) -> Vec<String> {
+/// The files and Compose variables that may have held a secret of a run, and that this host lacks,
+/// or that have changed since. `marked` are the variables that the manifest calls secret.
+pub fn missing(
+    inputs: &Inputs,
+    began_ns: u64,
+    defined: &BTreeMap<String, String>,
+    marked: &[&str],
+) -> Vec<String> {
+    let began = UNIX_EPOCH + Duration::from_nanos(began_ns);
     let mut all = Vec::new();
     for bundle in &inputs.bundles {
+        let is_gone = |file: &&Input| {
+            let modified =
+                Path::new(&bundle.root).join(&file.path).metadata().and_then(|it| it.modified());
+            !modified.is_ok_and(|it| it <= began)
+        };
         let omitted = bundle.files.iter().filter(|it| it.omitted.as_deref() == Some(Input::SECRET));
-        let absent = omitted.filter(|it| !Path::new(&bundle.root).join(&it.path).exists());
-        all.extend(absent.map(|it| format!("the file {:?}", it.path)));
+        all.extend(omitted.filter(is_gone).map(|it| format!("the file {:?}", it.path)));
     }
 
-    let set = inputs.programs.iter().filter(|(_, digest)| digest.is_some());
-    let names = set.filter_map(|(it, _)| it.strip_prefix("variable "));
-    let unset = names.filter(|it| is_secret_name(it) && !defined.contains_key(*it));
-    all.extend(unset.map(|it| format!("the variable {it}")));
+    for (key, digest) in &inputs.programs {
+        let (Some(name), Some(digest)) = (key.strip_prefix("variable "), digest) else { continue };
+        let was_set = *digest != Inputs::variable_digest(None);
+        let is_same = *digest == Inputs::variable_digest(defined.get(name));
+        if (is_secret_name(name) || marked.contains(&name)) && was_set && !is_same {
+            all.push(format!("the variable {name}"));
+        }
+    }
     all
 }
 

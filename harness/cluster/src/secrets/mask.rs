@@ -24,6 +24,9 @@ use crate::words::without_numbers;
 /// Shorter values occur in any log.
 pub(super) const BYTES_MIN: usize = 6;
 
+/// The shortest abbreviation of a digest that is masked.
+const DIGITS_MIN: usize = 16;
+
 /// Overwrites a secret in a file whose offsets must not change.
 pub const FILLER: u8 = b'*';
 
@@ -67,6 +70,8 @@ pub struct Mask {
     starts: FxHashSet<[u8; BYTES_MIN]>,
     /// The spellings that are masked only after a name, in order, by the name's spelling.
     named: BTreeMap<String, Vec<String>>,
+    /// The first digits of the digests that are masked too.
+    digests: FxHashSet<[u8; DIGITS_MIN]>,
 }
 
 /// What a record needs to stay readable when a secret is replaced.
@@ -101,8 +106,15 @@ impl Mask {
         mask
     }
 
+    /// Also masks these hexadecimal digests, and their abbreviations.
+    #[must_use]
+    pub fn with_digests<'a>(mut self, digests: impl Iterator<Item = &'a str>) -> Mask {
+        self.digests.extend(digests.filter_map(|it| it.as_bytes().first_chunk()));
+        self
+    }
+
     pub fn is_empty(&self) -> bool {
-        self.values.is_empty() && self.named.is_empty()
+        self.values.is_empty() && self.named.is_empty() && self.digests.is_empty()
     }
 
     pub fn text(&self, text: &str) -> String {
@@ -172,6 +184,10 @@ impl Mask {
         }
 
         found.retain(|it| !is_in_path(text, it));
+        if !self.digests.is_empty() {
+            found.extend(self.digests_in(text));
+        }
+
         found.sort_by_key(|it| it.start);
         found.dedup_by(|next, last| {
             let overlaps = next.start <= last.end;
@@ -180,6 +196,17 @@ impl Mask {
             }
             overlaps
         });
+        found
+    }
+
+    fn digests_in(&self, text: &[u8]) -> Vec<Range<usize>> {
+        let (mut found, mut start) = (Vec::new(), 0);
+        for digits in text.split(|it| !it.is_ascii_hexdigit()) {
+            if digits.first_chunk().is_some_and(|it: &[u8; DIGITS_MIN]| self.digests.contains(it)) {
+                found.push(start..start + digits.len());
+            }
+            start += digits.len() + 1;
+        }
         found
     }
 

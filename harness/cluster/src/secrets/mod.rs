@@ -1,10 +1,12 @@
 //! Keeps passwords and tokens out of the pages that people pass on.
 //!
-//! A run's secrets are derived from its scenario and its input files, so no list of them is stored,
-//! and a later command finds the same ones. Local records keep their values, because replays need
-//! them. A masked copy of the records lacks them, and [`omitted`] puts them back.
+//! A run's secrets are derived from its scenario and its input files, so no list of them is stored.
+//! Their [`Fingerprints`] tell a later command whether it has found the same ones. Local records
+//! keep their values, because replays need them. A masked copy of the records lacks them, and
+//! [`omitted`] puts them back.
 
 mod files;
+mod fingerprints;
 mod mask;
 pub mod omitted;
 mod rules;
@@ -22,18 +24,19 @@ use results::{RunDir, Settings};
 use crate::host::environment;
 use crate::manifest::{Inputs, Manifest, OMITTED};
 use crate::system::env_file;
+pub use fingerprints::Fingerprints;
 pub use mask::{FILLER, Mask, Quoting};
 use scan::Scanner;
 
 const NAMES_SHOWN: usize = 8;
 
 /// The secrets in this process's environment, such as a CI job's token. A build may print them.
-static INHERITED: LazyLock<Vec<Secret>> = LazyLock::new(|| {
+static ENVIRONMENT: LazyLock<Secrets> = LazyLock::new(|| {
     let mut scanner = Scanner::default();
     for (name, value) in std::env::vars_os() {
         scanner.named(&name.to_string_lossy(), &value.to_string_lossy());
     }
-    scanner.finish("").into_iter().filter(|it| !it.needs_name).collect()
+    Secrets(scanner.finish(""))
 });
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,30 +57,78 @@ pub struct SecretValue<'a> {
     pub mask: Mask,
 }
 
+/// The result of a search for the secrets of a recorded run.
+struct Found {
+    secrets: Secrets,
+    is_complete: bool,
+}
+
 impl Secrets {
-    /// None are found if the manifest is unreadable.
+    /// None are found if the manifest is unreadable. A note names those that are no longer known.
     pub fn of_run(run: &RunDir) -> Secrets {
-        let of = |it: Manifest| {
-            let mut all = Secrets::of(&it.scenario, it.internal.inputs.as_ref(), Some(run));
-            all.extend(Secrets::of_variables(omitted::variables(&it)));
-            all
-        };
+        let of = |it: Manifest| Secrets::search_run(run, &it, &seen::all()).secrets;
         Manifest::read(&run.manifest()).map(of).unwrap_or_default()
     }
 
-    /// The files and variables that gave a run a secret, and that this process lacks.
-    pub fn missing_sources(run: &RunDir, manifest: &Manifest) -> BTreeSet<String> {
-        let inputs = manifest.internal.inputs.as_ref();
-        let defined = variables(inputs, &files::of(&manifest.scenario, inputs, Some(run)));
-        let of_inputs = inputs.into_iter().flat_map(|it| files::missing(it, &defined));
+    /// Looks in a run's sources and among the `known` values, and for the rest in the run's files.
+    fn search_run(run: &RunDir, manifest: &Manifest, known: &Secrets) -> Found {
+        let mut secrets = Secrets::in_sources_of(run, manifest);
+        let Ok(Some(mut rest)) = Fingerprints::read(run.path()) else {
+            if manifest.internal.has_secrets != Some(false) {
+                Secrets::missing_sources(run, manifest).into_iter().for_each(warn_of_missing);
+            }
+            return Found { secrets, is_complete: true };
+        };
 
-        let unset = omitted::variables(manifest).filter(|it| std::env::var_os(it).is_none());
-        of_inputs.chain(unset.map(|it| format!("the variable {it}"))).collect()
+        let mut candidates = known.clone();
+        candidates.extend(secrets.clone());
+        secrets.extend(rest.identify(&candidates));
+        secrets.extend(rest.recover(run));
+
+        // The run's files do not show these as they are, but may show them encoded.
+        rest.names().into_iter().for_each(|it| warn_of_missing(format!("the source of {it}")));
+        Found { secrets, is_complete: rest.is_empty() }
+    }
+
+    /// The secrets that a run's sources hold now.
+    pub fn in_sources_of(run: &RunDir, manifest: &Manifest) -> Secrets {
+        let mut all = Secrets::of(&manifest.scenario, manifest.internal.inputs.as_ref(), Some(run));
+        all.extend(Secrets::of_variables(omitted::variables(manifest)));
+        all
+    }
+
+    /// For a run without fingerprints: the files and variables that gave it a secret, and that
+    /// this process lacks, or that have evidently changed.
+    pub fn missing_sources(run: &RunDir, manifest: &Manifest) -> BTreeSet<String> {
+        let is_unset = |name: &&str| Secrets::of_variables([*name]).is_empty();
+        let unset = Secrets::inherited_variables(manifest).filter(is_unset);
+        let mut all = BTreeSet::from_iter(unset.map(|it| format!("the variable {it}")));
+
+        if let Some(inputs) = &manifest.internal.inputs {
+            let files = files::of(&manifest.scenario, Some(inputs), Some(run));
+            let defined = variables(Some(inputs), &files);
+            let marked = Vec::from_iter(omitted::variables(manifest));
+            all.extend(files::missing(inputs, manifest.started_at_unix_ns, &defined, &marked));
+        }
+        all
+    }
+
+    /// The variables that gave a run a secret, and of which its manifest has not even a digest.
+    pub fn inherited_variables(manifest: &Manifest) -> impl Iterator<Item = &str> {
+        let programs = manifest.internal.inputs.as_ref().map(|it| &it.programs);
+        omitted::variables(manifest).filter(move |name| {
+            !programs.is_some_and(|it| it.contains_key(&format!("variable {name}")))
+        })
     }
 
     /// Those of a scenario that has no run.
     pub fn of_scenario(scenario: &Settings) -> Secrets {
         Secrets::of(scenario, None, None)
+    }
+
+    /// Those of a run that is about to start.
+    pub fn of_inputs(scenario: &Settings, inputs: &Inputs) -> Secrets {
+        Secrets::of(scenario, Some(inputs), None)
     }
 
     /// The secrets in these variables of this process.
@@ -124,9 +175,6 @@ impl Secrets {
         let files = files::of(scenario, inputs, run);
 
         let variables = variables(inputs, &files);
-        if let Some(inputs) = inputs.filter(|_| run.is_some()) {
-            files::missing(inputs, &variables).into_iter().for_each(warn_of_missing);
-        }
 
         let mut scanner = Scanner::default();
         environment::named().iter().for_each(|(name, value)| scanner.named(name, value));
@@ -153,10 +201,13 @@ impl Secrets {
 
     /// The names as a list for a sentence; `None` without any secret.
     pub fn names(&self) -> Option<String> {
-        let all = BTreeSet::from_iter(self.0.iter().map(|it| it.name.escape_debug().to_string()));
-        let more = if all.len() > NAMES_SHOWN { " and others" } else { "" };
-        let shown = Vec::from_iter(all.into_iter().take(NAMES_SHOWN));
-        (!shown.is_empty()).then(|| shown.join(", ") + more)
+        listed(self.0.iter().map(|it| it.name.as_str()))
+    }
+
+    /// A text without any occurrence of the values, even where they may be ordinary words. Unlike a
+    /// mask's result, it does not depend on this host.
+    pub fn removed_from(&self, text: &str) -> String {
+        self.by_value().iter().fold(text.to_owned(), |text, it| text.replace(it.value, OMITTED))
     }
 
     /// The distinct values, the longest first.
@@ -174,8 +225,15 @@ impl Secrets {
     }
 
     pub fn mask(&self) -> Mask {
-        Mask::new(self.0.iter().chain(&*INHERITED))
+        Mask::new(self.0.iter().chain(ENVIRONMENT.0.iter().filter(|it| !it.needs_name)))
     }
+}
+
+fn listed<'a>(names: impl Iterator<Item = &'a str>) -> Option<String> {
+    let all = BTreeSet::from_iter(names.map(|it| it.escape_debug().to_string()));
+    let more = if all.len() > NAMES_SHOWN { " and others" } else { "" };
+    let shown = Vec::from_iter(all.into_iter().take(NAMES_SHOWN));
+    (!shown.is_empty()).then(|| shown.join(", ") + more)
 }
 
 /// Warns once for each source.

@@ -6,6 +6,7 @@
 use results::Settings;
 use serde_json::Value as Json;
 
+use super::Secrets;
 use crate::host::environment::{self, PASS_VARIABLE};
 use crate::manifest::{Manifest, OMITTED};
 
@@ -44,12 +45,10 @@ pub fn check(scenario: &Settings) -> Result<(), String> {
 /// [`check`] for the secrets that a run's programs inherited. The run may be a stranger's, so only
 /// the user can pass them again.
 pub fn check_inherited(manifest: &Manifest, scenario: &Settings) -> Result<(), String> {
-    let (passed, inputs) = (environment::named(), manifest.internal.inputs.as_ref());
-    let is_of_compose =
-        |name: &str| inputs.is_some_and(|it| it.programs.contains_key(&format!("variable {name}")));
+    let passed = environment::named();
     let is_given = |name: &str| passed.contains_key(name) || scenario.env.contains_key(name);
 
-    let missing = variables(manifest).filter(|it| !is_given(it) && !is_of_compose(it));
+    let missing = Secrets::inherited_variables(manifest).filter(|it| !is_given(it));
     match Vec::from_iter(missing).join(",") {
         names if names.is_empty() => Ok(()),
         names => Err(format!(

@@ -157,12 +157,15 @@ fn the_sources_that_this_host_lacks_are_named() {
     let files = [file(".env", "may hold a secret"), file("server", "over the size limit")];
     let inputs = serde_json::json!({
         "bundles": [{"name": "compose.yml", "root": "/absent", "files": files}],
-        "programs": {"variable DB_PASS": "1", "variable API_TOKEN": "2", "variable PORT": "3"},
+        "programs": {"variable DB_PASS": "1", "variable PORT": "3",
+            "variable API_TOKEN": Inputs::variable_digest(Some(&"known".to_owned())),
+            "variable LICENCE": Inputs::variable_digest(Some(&"earlier".to_owned()))},
     });
 
-    let defined = [("API_TOKEN".to_owned(), "known".to_owned())].into();
-    let missing = files::missing(&serde_json::from_value(inputs).unwrap(), &defined);
-    assert_eq!(missing, [r#"the file ".env""#, "the variable DB_PASS"]);
+    let defined = ["API_TOKEN", "LICENCE"].map(|it| (it.to_owned(), "known".to_owned())).into();
+    let missing =
+        files::missing(&serde_json::from_value(inputs).unwrap(), 0, &defined, &["LICENCE"]);
+    assert_eq!(missing, [r#"the file ".env""#, "the variable DB_PASS", "the variable LICENCE"]);
 }
 
 proptest! {
@@ -181,6 +184,29 @@ proptest! {
                 prop_assert!(!masked.contains(['Q', 'Z']), "{page} became {masked}");
             }
         }
+    }
+
+    #[test]
+    fn a_fingerprint_finds_its_value_in_a_log_and_no_other(middle in "[ -~é]{0,12}", before in "[ -\\[é]{0,30}") {
+        let secrets_of = |value: &str| {
+            let mut scanner = Scanner::default();
+            scanner.named("TOKEN", value);
+            Secrets(scanner.finish(""))
+        };
+        let secrets = secrets_of(&format!("QQQQQQ{middle}ZZ"));
+        let source = fingerprints::Source::new(&Settings::default(), None);
+        let out = tempfile::tempdir().unwrap();
+        let run = RunDir::create(out.path(), 0, || 0).unwrap();
+        Fingerprints::new(&secrets, source).write(run.path()).unwrap();
+
+        let mut stored = Fingerprints::read(run.path()).unwrap().unwrap();
+        prop_assert!(stored.identify(&secrets_of("PPPPPP-YY")).is_empty());
+        prop_assert!(stored.recover(&run).is_empty());
+
+        let log = serde_json::json!(Vec::from_iter(values(&secrets)));
+        std::fs::write(run.harness_log(), format!("{before}{log}")).unwrap();
+        prop_assert_eq!(stored.recover(&run), secrets);
+        prop_assert!(stored.is_empty());
     }
 
     #[test]

@@ -4,22 +4,26 @@
 //! it like the original. A file is masked if that leaves it usable, and is otherwise left out and
 //! listed in [`OMISSIONS`]. Nothing unmasked is ever written, so a kill cannot leave a secret behind.
 
+mod digests;
+mod survey;
+
 use std::collections::BTreeSet;
 use std::fs::{self, Metadata};
 use std::io::{Cursor, Read, Write};
 use std::path::{Component, Path, PathBuf};
 
-use anyhow::{Context as _, Result, anyhow, ensure};
-use cluster::manifest::Manifest;
+use anyhow::{Context as _, Result};
+use cluster::manifest::{Listing, Manifest};
 use cluster::programs::runner;
-use cluster::secrets::{Mask, Quoting, Secrets};
+use cluster::secrets::{Fingerprints, Mask, Quoting};
 use cluster::system::image::{self, children};
 use flate2::write::GzEncoder;
-use results::RunDir;
+use results::RunId;
 
 use crate::pack;
 use crate::run::inputs::listing::looks_secret;
-use crate::soak::plan::Plan;
+use digests::Digests;
+use survey::Survey;
 
 /// The list of the files that were left out, in the first directory of a copy.
 pub const OMISSIONS: &str = "omitted-files.txt";
@@ -43,21 +47,29 @@ pub struct Omission {
     pub why: &'static str,
 }
 
+/// What the user should know about a copy.
+#[derive(Default)]
+pub struct Written {
+    pub omissions: Vec<Omission>,
+    /// The variables whose present values were masked, although a run cannot confirm them.
+    pub unverified: BTreeSet<String>,
+}
+
 /// Writes the archive of these directories.
 ///
 /// # Errors
-/// A file cannot be read or written, or the source of a secret is missing. `out` is then incomplete.
-pub fn write(roots: &[PathBuf], out: &mut dyn Write) -> Result<Vec<Omission>> {
-    let mut secrets = Secrets::default();
-    for root in roots {
-        ensure!(root.is_dir(), "{} is no directory", results::shown(root));
-        collect(root, &mut secrets)?;
-    }
+/// A file cannot be read or written, or a secret is no longer known. `out` is then incomplete.
+pub fn write(roots: &[PathBuf], out: &mut dyn Write) -> Result<Written> {
+    let survey = Survey::of(roots)?;
+    let mask = survey.secrets.mask();
+    let digests = Digests::of(&survey, &mask);
 
     let mut copy = Copy {
         tar: tar::Builder::new(GzEncoder::new(out, flate2::Compression::fast())),
-        mask: secrets.mask(),
-        has_secrets: !secrets.is_empty(),
+        mask: mask.with_digests(digests.revealing()),
+        has_secrets: survey.has_secrets,
+        opaque: survey.opaque,
+        digests,
         omissions: Vec::new(),
     };
     for root in roots {
@@ -66,13 +78,10 @@ pub fn write(roots: &[PathBuf], out: &mut dyn Write) -> Result<Vec<Omission>> {
 
     if let Some(root) = roots.first().filter(|_| !copy.omissions.is_empty()) {
         let lines = copy.omissions.iter().map(|it| format!("{:?} {}\n", it.name, it.why));
-        let (text, mut header) = (String::from_iter(lines), tar::Header::new_gnu());
-        header.set_mode(0o644);
-        header.set_size(text.len() as u64);
-        copy.tar.append_data(&mut header, name_of(root)?.join(OMISSIONS), text.as_bytes())?;
+        copy.add_new(&name_of(root)?.join(OMISSIONS), String::from_iter(lines).as_bytes())?;
     }
     copy.tar.into_inner()?.finish()?;
-    Ok(copy.omissions)
+    Ok(Written { omissions: copy.omissions, unverified: survey.unverified })
 }
 
 /// A relative path keeps its place, so that the commands in a summary work after extraction.
@@ -92,47 +101,25 @@ fn is_soak(directory: &Path) -> bool {
     directory.join("plan.json").is_file()
 }
 
+/// Whether a run or a soak lacks the file that leads to its secrets, as after a kill at its start.
+fn is_unfinished(directory: &Path) -> bool {
+    let name = directory.canonicalize().ok().and_then(|it| it.file_name()?.to_str()?.parse().ok());
+    name.is_some_and(|_: RunId| {
+        !is_run(directory) && !is_soak(directory) && !directory.join("summary.json").is_file()
+    })
+}
+
 /// The entries of a directory that belong in a copy. A soak deletes its runs in progress too.
 fn entries(directory: &Path) -> Result<BTreeSet<PathBuf>> {
     let mut all = children(directory).with_context(|| format!("cannot read {directory:?}"))?;
     all.retain(|path| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let is_unfinished = name == "running" && is_soak(directory);
-        !is_unfinished && !TRANSIENT.iter().any(|it| name.starts_with(it))
+        let is_running = name == "running" && is_soak(directory);
+        !is_running
+            && name != Fingerprints::FILE
+            && !TRANSIENT.iter().any(|it| name.starts_with(it))
     });
     Ok(all)
-}
-
-/// Adds the secrets of all runs and soaks below a directory.
-fn collect(directory: &Path, secrets: &mut Secrets) -> Result<()> {
-    if is_run(directory) {
-        let run = RunDir::open(directory)?;
-        let missing = Secrets::missing_sources(&run, &Manifest::read(&run.manifest())?);
-        ensure!(
-            missing.is_empty(),
-            "the secrets of {} cannot be masked without {}: export it where the run was made, \
-             with the same variables",
-            results::shown(directory),
-            Vec::from_iter(missing).join(" and ")
-        );
-        secrets.extend(Secrets::of_run(&run));
-        return Ok(());
-    }
-
-    if is_soak(directory) {
-        let plan = Plan::read(&directory.join("plan.json")).map_err(|it| anyhow!(it))?;
-        plan.cells.iter().for_each(|it| secrets.extend(Secrets::of_scenario(&it.scenario)));
-    }
-    for path in entries(directory)? {
-        if path.is_dir() && !path.is_symlink() {
-            collect(&path, secrets)?;
-        } else if path.extension().is_some_and(|it| it == "toml") {
-            // A merge has scenarios, but no plan.
-            let scenario = results::PartialSettings::read(&path).and_then(|it| it.resolve());
-            scenario.iter().for_each(|it| secrets.extend(Secrets::of_scenario(it)));
-        }
-    }
-    Ok(())
 }
 
 struct Copy<'a> {
@@ -140,6 +127,9 @@ struct Copy<'a> {
     mask: Mask,
     /// Whether a program was given a secret. The mask also has those that only the harness saw.
     has_secrets: bool,
+    /// See [`Survey::opaque`].
+    opaque: BTreeSet<PathBuf>,
+    digests: Digests,
     omissions: Vec<Omission>,
 }
 
@@ -149,7 +139,18 @@ type Masked = Result<Vec<u8>, &'static str>;
 impl Copy<'_> {
     /// `run` is the run directory that contains `directory`, if any does.
     fn add_directory(&mut self, directory: &Path, name: &Path, run: Option<&Path>) -> Result<()> {
+        if run.is_none() && is_unfinished(directory) {
+            self.omissions.push(Omission { name: name.to_owned(), why: MAY_HOLD_SECRET });
+            return Ok(());
+        }
         self.tar.append_dir(name, directory)?;
+
+        // An empty list tells a later export that nothing is left to mask.
+        let is_masked = self.has_secrets && (is_run(directory) || is_soak(directory));
+        if is_masked || directory.join(Fingerprints::FILE).exists() {
+            self.add_new(&name.join(Fingerprints::FILE), &Fingerprints::default().to_json())?;
+        }
+
         let run = run.or(is_run(directory).then_some(directory));
         let in_run = |path: &Path| Some(path.strip_prefix(run?).ok()?.to_owned());
 
@@ -162,7 +163,10 @@ impl Copy<'_> {
         }
 
         for path in entries(directory)? {
-            let name = name.join(self.masked_name(path.file_name().unwrap_or_default().as_ref()));
+            let name = name.join(match self.digests.renamed.get(&path) {
+                Some(renamed) => renamed.clone(),
+                None => self.masked_name(path.file_name().unwrap_or_default().as_ref()),
+            });
             let file = path.symlink_metadata()?;
             if file.is_dir() {
                 self.add_directory(&path, &name, run)?;
@@ -175,6 +179,13 @@ impl Copy<'_> {
             }
         }
         Ok(())
+    }
+
+    fn add_new(&mut self, name: &Path, content: &[u8]) -> Result<()> {
+        let mut header = tar::Header::new_gnu();
+        header.set_mode(0o644);
+        header.set_size(content.len() as u64);
+        Ok(self.tar.append_data(&mut header, name, content)?)
     }
 
     fn masked_name(&self, name: &Path) -> PathBuf {
@@ -195,10 +206,18 @@ impl Copy<'_> {
         let is_output = in_run.is_some_and(|it| it.iter().count() > 1 && !it.starts_with("inputs"));
         let is_private = in_run.is_some_and(pack::is_spec) || is_output && looks_secret(path);
         let is_packed = in_run.is_none() && path.with_file_name("").ends_with(pack::CONTENTS);
+        let is_listed = || {
+            self.digests.packed.contains(&*path.file_name().unwrap_or_default().to_string_lossy())
+        };
 
         let content = match file.len() {
             0 => Ok(Vec::new()),
-            _ if is_private => Err(MAY_HOLD_SECRET),
+            _ if is_private || self.opaque.contains(path) => Err(MAY_HOLD_SECRET),
+            _ if in_run.is_none_or(|it| it.iter().count() == 1) && is_secret_pack(path) => {
+                Err(MAY_HOLD_SECRET)
+            }
+            // An earlier copy was extracted over its original, and left this file behind.
+            _ if is_packed && self.has_secrets && !is_listed() => Err(MAY_HOLD_SECRET),
             _ if self.mask.is_empty() => return Ok(self.tar.append_path_with_name(path, name)?),
             length if length > FILE_BYTES_MAX => Err(UNSEARCHABLE),
             // Its name is its digest.
@@ -238,6 +257,11 @@ impl Copy<'_> {
         });
         match str::from_utf8(&bytes).ok().filter(|_| is_document) {
             Some(page) if extension == "html" => Ok(Ok(self.mask.html(page.to_owned()).into())),
+            Some(text)
+                if in_run.is_some() && [Listing::RECORDED, Listing::PACKED].contains(&&*name) =>
+            {
+                Ok(Ok(digests::without_sizes(self.mask.record(text, quoting)).into()))
+            }
             Some(text) => Ok(Ok(self.mask.record(text, quoting).into())),
             None => {
                 self.mask.overwrite(&mut bytes, quoting);
@@ -301,6 +325,12 @@ impl Copy<'_> {
             Container::Other => Err(UNSEARCHABLE),
         }
     }
+}
+
+/// Whether a file is the pack of a run that may have had secrets. A pack has no fingerprints.
+fn is_secret_pack(path: &Path) -> bool {
+    let manifest = || Manifest::read(&pack::records_at(path).ok()?.join("run.json")).ok();
+    pack::is_archive(path) && manifest().is_none_or(|it| it.internal.has_secrets != Some(false))
 }
 
 /// Whether a directory of a run holds the data of a node, or the files of a container.

@@ -8,7 +8,7 @@ mod write;
 
 use std::path::{Path, PathBuf};
 
-pub use read::{archive_of, has_own_content, is_archive, records_at, unpack};
+pub use read::{archive_of, has_own_content, is_archive, records_at, supply_masked, unpack};
 pub use write::{Scope, archive, is_spec, keep};
 
 pub(crate) const CONTENTS: &str = "packed";
@@ -24,6 +24,6 @@ pub fn contents_of(run: &Path) -> Option<PathBuf> {
     run.ancestors().take(4).map(|it| it.join(CONTENTS)).find(|it| it.is_dir())
 }
 
-fn content_name(digest: &str) -> anyhow::Result<String> {
+pub(crate) fn content_name(digest: &str) -> anyhow::Result<String> {
     Ok(format!("{}.zst", blake3::Hash::from_hex(digest)?))
 }

@@ -9,7 +9,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use cluster::manifest::{Entry, Interface, Listing, Manifest};
+use cluster::manifest::{Entry, Interface, Listing, Manifest, OMITTED};
 use cluster::system::image::{self, Node, Tree, children};
 use cluster::system::{Unpacked, originals};
 use nix::sys::stat::futimens;
@@ -21,6 +21,9 @@ use crate::run::inputs;
 
 /// The mount points that every root needs.
 const DIRECTORIES: [&str; 5] = ["/dev", "/etc", "/proc", "/sys", "/tmp"];
+
+const LACKS_COPY: &str = "its copy is missing, perhaps because it holds a secret: run this in a \
+    checkout that has the same file, or pass --system";
 
 /// Recognises an archive by its extension, or by the name of its first member.
 pub fn is_archive(path: &Path) -> bool {
@@ -84,6 +87,22 @@ fn open_archive(path: &Path) -> Result<PathBuf> {
     let mut runs = children(&root.join(TOP)).unwrap_or_default().into_iter();
     runs.find(|it| it.join(Listing::PACKED).exists())
         .context("it is damaged, or no pack: it holds no run")
+}
+
+/// Puts local files in place of those of which a masked copy has neither the content nor the digest.
+pub fn supply_masked(listing: &mut Listing) -> Result<()> {
+    for (path, entry) in &mut listing.files {
+        let Entry::File { size, digest: Some(digest), .. } = entry else { continue };
+        if digest != OMITTED {
+            continue;
+        }
+
+        let in_checkout = path.strip_prefix(&listing.directory).unwrap_or(path);
+        let described = |it: &Path| Some((it.metadata().ok()?.len(), inputs::digest(it)?));
+        let local = described(in_checkout).or_else(|| described(path));
+        (*size, *digest) = local.context(LACKS_COPY).with_context(|| format!("{path:?}"))?;
+    }
+    Ok(())
 }
 
 /// Rebuilds the files of the recording host from the `contents` of a pack.
@@ -162,9 +181,7 @@ fn content(digest: &str, contents: &Path, local: [&Path; 2]) -> Result<Box<dyn i
     }
 
     let equal = local.into_iter().find(|it| inputs::digest(it).as_deref() == Some(digest));
-    let advice = "its copy is missing, perhaps because it holds a secret: run this in a checkout \
-        that has the same file, or pass --system";
-    Ok(Box::new(File::open(equal.context(advice)?)?))
+    Ok(Box::new(File::open(equal.context(LACKS_COPY)?)?))
 }
 
 /// The root of the cache's entry for a digest. A new one is filled under a lock, and then renamed.

@@ -84,6 +84,7 @@ pub fn archive(run: &RunDir, out: &mut dyn Write) -> Result<Listing> {
         let (name, file) = (path.strip_prefix(run.path())?, path.symlink_metadata()?);
         let last =
             PathBuf::from(name.to_string_lossy().rsplit(['/', '%']).next().unwrap_or_default());
+        // The fingerprints of the run's secrets are among the hidden files.
         let is_record = name != Listing::PACKED && !name.to_string_lossy().starts_with('.');
         let may_be_secret = || {
             let is_nested = name != last;

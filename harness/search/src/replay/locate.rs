@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use cluster::manifest::Manifest;
+use cluster::manifest::{Manifest, OMITTED};
 use cluster::programs::OwnWorkload;
 use cluster::secrets::omitted;
 use cluster::system::{
@@ -148,7 +148,9 @@ fn compare_programs(
                      path needs the run's working directory"
                 )));
             }
-            (Some(Some(then)), Some(now)) if then != now => frontend.note(&differs(name)),
+            (Some(Some(then)), Some(now)) if then != now && then != OMITTED => {
+                frontend.note(&differs(name))
+            }
             _ => {}
         }
     }
@@ -315,7 +317,10 @@ impl Locator<'_> {
                 self.problems.push(format!(
                     "the binary {path:?} is missing{hash}: give its path with {flag}"
                 ));
-            } else if then.zip(inputs::digest(Path::new(&path))).is_some_and(|(a, b)| *a != b) {
+            } else if then
+                .zip(inputs::digest(Path::new(&path)))
+                .is_some_and(|(a, b)| *a != b && a != OMITTED)
+            {
                 self.frontend.note(&differs(&path));
             }
         }
@@ -356,7 +361,9 @@ fn differences<'a>(bundle: &'a Bundle, main: &Path) -> Vec<Located<'a>> {
     let mut files = vec![Located { file: first, path: main.clone() }];
     files.extend(rest.iter().map(|file| Located { file, path: root.join(&file.path) }));
     files.retain(|Located { file, path }| {
-        !path.exists() || (file.digest.is_some() && file.digest != inputs::digest(path))
+        // A masked copy lacks the digest of a file that holds a secret.
+        let is_known = file.digest.as_ref().is_some_and(|it| it != OMITTED);
+        !path.exists() || is_known && file.digest != inputs::digest(path)
     });
     files
 }

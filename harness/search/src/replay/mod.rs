@@ -13,7 +13,7 @@ mod survival;
 use std::path::Path;
 
 use cluster::host::release;
-use cluster::manifest::Manifest;
+use cluster::manifest::{Manifest, OMITTED};
 use cluster::system::{System, split_version};
 use engine::driver::{DIGEST_FORMAT, digest_format};
 use results::scenario::{KEYS, Mode, Overrides};
@@ -67,6 +67,8 @@ impl Replay {
             frontend.note("the run's digest has a newer format, and is ignored");
             manifest.digest.clear();
         }
+        // A masked copy of a run with secrets lacks them.
+        manifest.digest.retain(|_, digest| digest != OMITTED);
         restore_host(&manifest, &mut prepared, system, overrides, frontend)?;
         let changes = changes(&manifest, prepared.backend().is_deterministic());
         changes.into_iter().chain(filled_in(&recorded)).for_each(|note| frontend.note(&note));

@@ -77,7 +77,8 @@ pub fn scenario(
     frontend: &dyn Frontend,
 ) -> anyhow::Result<Option<Settings>> {
     let Some(contents) = pack::contents_of(run.path()) else { return Ok(None) };
-    let listing = Listing::read(&run.path().join(Listing::PACKED)).map_err(|it| anyhow!(it))?;
+    let mut listing = Listing::read(&run.path().join(Listing::PACKED)).map_err(|it| anyhow!(it))?;
+    pack::supply_masked(&mut listing)?;
     let differs = |(path, entry): (&PathBuf, &Entry)| {
         entry.digest().is_some_and(|it| inputs::digest(path).as_deref() != Some(it))
     };

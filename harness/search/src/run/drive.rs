@@ -128,9 +128,16 @@ impl Prepared {
     /// Writes the copies of the inputs before the manifest, which must not list an incomplete copy.
     fn begin_recording(&self, run_dir: &RunDir, mut manifest: Manifest) -> Result<Recorder, Error> {
         let snapshot = self.snapshot();
+
+        // The fingerprints precede every file that may hold a secret.
+        let given = cluster::secrets::seen::add_given(&manifest.scenario, Some(&snapshot.inputs));
+        manifest.internal.has_secrets = Some(!given.is_empty());
+        if !given.is_empty() {
+            given.write(run_dir.path())?;
+        }
+
         snapshot.write(run_dir)?;
         manifest.internal.inputs = Some(snapshot.inputs.clone());
-        cluster::secrets::seen::add(&manifest.scenario, Some(&snapshot.inputs), None);
         Recorder::create(run_dir.clone(), manifest)
     }
 

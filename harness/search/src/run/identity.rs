@@ -9,12 +9,13 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::SystemTime;
 
 use cluster::programs::OwnWorkload;
+use cluster::secrets::Secrets;
 use cluster::system;
 use results::manifest::file_digest;
 use results::scenario::Overrides;
 
 use super::Prepared;
-use super::inputs::{self, Snapshot, trees};
+use super::inputs::{self, Inputs, Snapshot, trees};
 
 /// The size and modification time of files; `None` for one that cannot be read.
 pub type FileStamps = Vec<Option<(u64, SystemTime)>>;
@@ -34,9 +35,13 @@ pub struct Cache {
 
 impl Prepared {
     /// Identifies the system's version: the one in `describe`, and a digest of the system file, of
-    /// the files that its command names, and of the directories that it names.
+    /// the files that its command names, and of the directories that it names. Reports show it, so
+    /// it does not depend on the secrets in those files.
     pub fn system_version(&self) -> String {
-        let digests = self.system_files().into_iter().filter_map(|path| file_digest(&path).ok());
+        let secrets = self.secrets();
+        let digest_of =
+            |path: PathBuf| digest_without(&secrets, &path).or_else(|| file_digest(&path).ok());
+        let digests = self.system_files().into_iter().filter_map(digest_of);
         let digests = digests.chain(self.tree_digests().values().cloned());
         let digests: Vec<String> =
             digests.chain(self.built.system.image_digests().into_values().flatten()).collect();
@@ -85,8 +90,17 @@ impl Prepared {
             }
 
             self.system_files().iter().for_each(|it| _ = all.remove(it));
+
+            let secrets = self.secrets();
+            for (path, digest) in &mut all {
+                digest_without(&secrets, path).into_iter().for_each(|it| *digest = it);
+            }
             all
         })
+    }
+
+    fn secrets(&self) -> Secrets {
+        Secrets::of_inputs(&self.scenario, &self.snapshot().inputs)
     }
 
     /// The size and modification time of the system's files. While these are unchanged, so is the
@@ -168,7 +182,7 @@ impl Prepared {
                 compose.map(|it| (&*it.text, &*it.files)),
             );
             for (name, value) in &self.built.system.variables {
-                let digest = blake3::hash(format!("{value:?}").as_bytes()).to_hex().to_string();
+                let digest = Inputs::variable_digest(value.as_ref());
                 snapshot.inputs.programs.insert(format!("variable {name}"), Some(digest));
             }
         }
@@ -289,4 +303,15 @@ impl Prepared {
     fn program(&self, name: &str) -> PathBuf {
         self.built.system.find_program(name, &self.built.places).unwrap_or_else(|| name.into())
     }
+}
+
+/// The digest of a text file without its secrets; `None` if it has none.
+fn digest_without(secrets: &Secrets, path: &Path) -> Option<String> {
+    /// Secrets are not looked for in larger files.
+    const FILE_BYTES_MAX: u64 = 1 << 20;
+
+    let is_small = || path.metadata().is_ok_and(|it| (1..=FILE_BYTES_MAX).contains(&it.len()));
+    let text = (!secrets.is_empty() && is_small()).then(|| std::fs::read_to_string(path))?.ok()?;
+    let rest = secrets.removed_from(&text);
+    (rest != text).then(|| blake3::hash(rest.as_bytes()).to_hex().to_string())
 }

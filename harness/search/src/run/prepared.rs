@@ -51,7 +51,7 @@ impl Prepared {
     /// # Errors
     /// As for [`Prepared::new`].
     pub fn new_watched(scenario: Settings, watch: Watch) -> Result<Prepared, SetupError> {
-        cluster::secrets::seen::add(&scenario, None, None);
+        cluster::secrets::seen::add(&scenario);
 
         cluster::secrets::omitted::check(&scenario).map_err(UsageError)?;
         super::recorded::check_pack(&scenario)?;
@@ -64,7 +64,7 @@ impl Prepared {
         })?;
         let prepared = Prepared::with_system(scenario, built)?;
 
-        cluster::secrets::seen::add(&prepared.scenario, Some(&prepared.snapshot().inputs), None);
+        cluster::secrets::seen::add_given(&prepared.scenario, Some(&prepared.snapshot().inputs));
         Ok(prepared)
     }
 

@@ -1,7 +1,9 @@
 //! Makes new runs repeat a recorded run, and checks that a pack, the copies of a run's programs and
 //! files, can run the scenario.
 
-use cluster::manifest::Manifest;
+use std::collections::BTreeMap;
+
+use cluster::manifest::{Manifest, OMITTED};
 use cluster::system::Unpacked;
 use results::Settings;
 use workloads::Keys;
@@ -50,7 +52,14 @@ impl Prepared {
             .inputs
             .as_ref()
             .map(|it| it.build(&recorded.binaries, recorded.system_version.as_ref()));
-        self.is_packed() || build == Some(self.build())
+
+        // A masked copy lacks the digests of the files that hold a secret.
+        let own = self.build();
+        let is_same = |build: BTreeMap<String, String>| {
+            build.keys().eq(own.keys())
+                && build.iter().all(|(name, digest)| digest == OMITTED || *digest == own[name])
+        };
+        self.is_packed() || build.is_some_and(is_same)
     }
 
     /// Lets runs continue where the recorded run was interrupted.

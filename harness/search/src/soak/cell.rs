@@ -84,7 +84,7 @@ impl PartialEq for Cell {
 impl Cell {
     /// The keys in which the two scenarios differ, except `binary`, secrets and the spelling of paths.
     pub fn differences(&self, other: &Cell) -> BTreeSet<String> {
-        [self, other].iter().for_each(|it| seen::add(&it.scenario, None, None));
+        [self, other].iter().for_each(|it| seen::add(&it.scenario));
 
         // A stored scenario has some keys among the options, with the prefix `@`.
         let fields = |cell: &Cell| {

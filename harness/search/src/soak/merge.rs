@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash as _, Hasher as _};
 use std::path::{Path, PathBuf};
 
-use cluster::secrets::seen;
+use cluster::secrets::{Fingerprints, seen};
 use judge::triage::known::Known;
 use results::Overall;
 use rustc_hash::{FxHashMap, FxHasher};
@@ -32,6 +32,8 @@ pub struct Merged {
     pub tally: Tally,
     /// Describes the missing shards and runs, if there are any.
     pub missing: Option<String>,
+    /// Those of all shards.
+    pub fingerprints: Fingerprints,
 }
 
 /// The soaks at these paths or below them.
@@ -148,7 +150,7 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
     code_coverage::load(&mut tally, plans.iter().map(|(folder, own)| (*folder, own)));
 
     // A stored signature may have a secret, which `known.toml` must not repeat.
-    (0..plan.cells.len()).for_each(|at| seen::add(&plan.scenario(at), None, None));
+    (0..plan.cells.len()).for_each(|at| seen::add(&plan.scenario(at)));
     let kept = tally.groups.values().filter_map(|it| it.kept.as_ref());
     kept.flat_map(|it| results::RunDir::open(&it.folder)).for_each(|it| seen::add_run(&it));
 
@@ -160,7 +162,16 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
     if damaged > 0 && plan.runs.is_none() {
         missing.push(format!("{damaged} damaged lines of runs.jsonl were skipped"));
     }
-    Ok(Merged { plan, tally, missing: (!missing.is_empty()).then(|| missing.join("; ")) })
+
+    let mut fingerprints = Fingerprints::default();
+    let of_shards = folders.iter().flat_map(|it| Fingerprints::read(it)).flatten();
+    of_shards.for_each(|it| _ = fingerprints.extend(&it));
+    Ok(Merged {
+        plan,
+        tally,
+        fingerprints,
+        missing: (!missing.is_empty()).then(|| missing.join("; ")),
+    })
 }
 
 fn log(folder: &Path) -> PathBuf {

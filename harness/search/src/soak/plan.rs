@@ -93,6 +93,9 @@ pub struct Plan {
     /// The [`SCHEDULE`] that maps its seeds to runs; 0 if it is unknown.
     #[serde(default)]
     pub schedule: u32,
+    /// Whether its directory has the fingerprints of its secrets, as those of earlier versions do not.
+    #[serde(default)]
+    pub has_fingerprints: bool,
     /// Whether the user chose the search.
     #[serde(skip)]
     pub is_search_given: bool,
@@ -290,6 +293,7 @@ impl Plan {
             alarms: BTreeSet::new(),
             base: None,
             schedule: SCHEDULE,
+            has_fingerprints: true,
             is_search_given: false,
             began_unix_ms,
         }

@@ -15,7 +15,7 @@ pub(crate) mod table;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use cluster::secrets::seen;
+use cluster::secrets::{Fingerprints, seen};
 use results::run_dir::link_latest;
 use results::{Error, RunDir, RunId, derived, write_atomically};
 
@@ -36,11 +36,28 @@ pub fn write_scenarios(folder: &Path, plan: &Plan) -> Result<(), Error> {
     let cells = folder.join("cells");
     fs::create_dir_all(&cells).map_err(io("create the directory", &cells))?;
     for (at, cell) in plan.cells.iter().enumerate() {
-        seen::add(&plan.scenario(at), None, None);
+        seen::add(&plan.scenario(at));
 
         let comments = [format!("Runs of a soak: {}.", cell.name)];
         let text = plan.scenario(at).to_toml_for(&comments, &crate::run::resolve);
         write_atomically(&folder.join(scenario_of(at)), text.as_bytes())?;
+    }
+    Ok(())
+}
+
+/// Writes the fingerprints of a merge, if it or an earlier one in its folder has any.
+///
+/// # Errors
+/// [`Error::Io`].
+pub fn write_fingerprints(folder: &Path, fingerprints: &Fingerprints) -> Result<(), Error> {
+    // The folder may be that of a soak, whose runs remain.
+    let earlier = Fingerprints::read(folder).ok().flatten();
+    let mut all = earlier.clone().filter(|_| folder.join("plan.json").exists()).unwrap_or_default();
+    all.extend(fingerprints);
+
+    if !all.is_empty() || earlier.is_some() {
+        fs::create_dir_all(folder).map_err(io("create the directory", folder))?;
+        all.write(folder)?;
     }
     Ok(())
 }
@@ -56,7 +73,9 @@ pub fn located(summary: Summary, folder: &Path) -> Summary {
     let ours = is_merge.then(|| Reported::read(folder)?.known_file).flatten();
     let is_ours = |path: &Path| {
         let is_source = path.canonicalize().ok() == summary.known_source;
-        !is_source && (!is_merge || ours.as_ref().is_some_and(|it| path.ends_with(it)))
+        let is_listed = ours.as_ref().is_some_and(|it| path.ends_with(it));
+        let is_unedited = derived::unchanged_since(&folder.join("summary.json"))(path);
+        !is_source && (!is_merge || is_listed && is_unedited)
     };
     let name =
         derived::free_name(&folder.join("known.toml"), is_ours).file_name().map(PathBuf::from);
@@ -121,10 +140,11 @@ pub fn claim(folder: &Path, cells: usize, summary: &Summary) -> Result<(), Error
         derived::claim(&folder.join(name), derived::marked(mark))?;
     }
 
-    // A tracefile has no mark, but the page of its report is written beside it.
-    let has_page = folder.join(report::code_coverage::FILE_NAME).exists();
-    derived::claim(&folder.join(code_coverage::LCOV_FILE), |_| has_page)?;
-    derived::claim(&folder.join("summary.json"), |_| Reported::read(folder).is_some())
+    // A tracefile has no mark, but the page of its report is written after it.
+    let page = folder.join(report::code_coverage::FILE_NAME);
+    derived::claim(&folder.join(code_coverage::LCOV_FILE), derived::unchanged_since(&page))?;
+    derived::claim(&folder.join(Fingerprints::FILE), |_| Fingerprints::read(folder).is_ok())?;
+    derived::claim(&folder.join("summary.json"), derived::marked("\"began_unix_ms\":"))
 }
 
 /// Writes the reports of a soak that could not start. Its folder has no plan, so it is never

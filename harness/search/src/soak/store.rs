@@ -4,6 +4,7 @@
 //! <out>/latest -> <id>           the newest soak
 //! <out>/<id>/plan.json           the cells, seeds and limits
 //!            runs.jsonl          a line for each finished run
+//!            .whitewater-fingerprints.json    identifies the secrets of all its runs
 //!            summary.json, summary.md, junit.xml    the reports
 //!            known.toml          the known failures that accept this soak
 //!            coverage.json.zst, coverage.lcov, coverage.html    the functions reached
@@ -29,6 +30,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
+use cluster::secrets::{Fingerprints, seen};
 use judge::signature::Signature;
 use judge::triage::finding::StoredFinding;
 use judge::triage::known::Day;
@@ -62,6 +64,8 @@ pub struct Store {
     log: RunLog,
     tally: Tally,
     plan: Plan,
+    /// `None` if the file is lost or damaged. A new one would hide that earlier values are unknown.
+    fingerprints: Option<Fingerprints>,
     /// The quota for kept runs, in bytes.
     keep_max: u64,
     /// The higher quota that applies to the first run of a signature.
@@ -126,8 +130,8 @@ const CAVEATS_MAX: usize = 10;
 
 /// The most messages of one signature that get a kept run each.
 const VARIETIES_MAX: usize = 4;
-/// The files that `replay` needs.
-const REPLAY_FILES: [&str; 3] = ["run.json", "faults.jsonl", "verdict.json"];
+/// The files that `replay` and a masked copy need.
+const REPLAY_FILES: [&str; 4] = [Fingerprints::FILE, "run.json", "faults.jsonl", "verdict.json"];
 
 impl Store {
     /// Creates the directory of a new soak.
@@ -138,6 +142,9 @@ impl Store {
         let id = RunId::new(plan.began_unix_ms, random);
         let folder = out.join(id.as_str());
         write_scenarios(&folder, &plan)?;
+        plan.cells.iter().for_each(|it| _ = seen::add_given(&it.scenario, None));
+        seen::given().write(&folder)?;
+
         // The plan is written last, because it marks the directory as a resumable soak.
         let busy = || io("lock", &folder)(std::io::ErrorKind::WouldBlock.into());
         let lock = lock(&folder)?.ok_or_else(busy)?;
@@ -206,7 +213,9 @@ impl Store {
         let log = RunLog::open(&folder.join("runs.jsonl"))?;
         let kept_bytes = ["failures", "known", "samples", pack::CONTENTS]
             .map(|name| size_of(&folder.join(name)));
+        let initial = (!plan.has_fingerprints).then(Fingerprints::default);
         Ok(Store {
+            fingerprints: Fingerprints::read(&folder).ok().and_then(|it| it.or(initial)),
             log,
             plan,
             tally,
@@ -343,6 +352,14 @@ impl Store {
         checks: Vec<String>,
         run: Option<&RunDir>,
     ) -> Result<Vec<FirstFailure>, Error> {
+        // A resumed soak may have other secrets, and a key file may change between two runs.
+        if let Some(mut all) = self.fingerprints.clone()
+            && all.extend(&seen::given())
+        {
+            all.write(&self.folder)?;
+            self.fingerprints = Some(all);
+        }
+
         let cell = record.cell;
         let is_new = |check: &String| {
             self.tally

@@ -212,7 +212,7 @@ impl Source {
         let soak = self.path.file_name().map(|name| name.to_string_lossy().into_owned());
         let soak = soak.unwrap_or_default();
         // The records of earlier versions have no masked reason.
-        plan.cells.iter().for_each(|it| seen::add(&it.scenario, None, None));
+        plan.cells.iter().for_each(|it| seen::add(&it.scenario));
 
         log::read_from(&self.log(), from, |line| {
             if let Line::Run(record) = line

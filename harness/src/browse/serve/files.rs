@@ -86,7 +86,7 @@ impl Folder {
     pub fn note_secrets(&self, path: &Path) {
         for directory in path.ancestors().take_while(|it| it.starts_with(&self.0)) {
             let plan = Plan::read(&directory.join("plan.json"));
-            plan.iter().flat_map(|it| &it.cells).for_each(|it| seen::add(&it.scenario, None, None));
+            plan.iter().flat_map(|it| &it.cells).for_each(|it| seen::add(&it.scenario));
             RunDir::open(directory).iter().for_each(seen::add_run);
         }
     }

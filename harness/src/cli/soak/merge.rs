@@ -10,7 +10,9 @@ use results::exit_code;
 use search::executor::frontend::usage;
 use search::soak::merge::{Merged, find, merge};
 use search::soak::reports::summary::{Problem, State, Summary};
-use search::soak::reports::{Reported, claim, located, write_reports, write_scenarios};
+use search::soak::reports::{
+    Reported, claim, located, write_fingerprints, write_reports, write_scenarios,
+};
 use search::soak::schedule::guides::Guides;
 
 use super::super::{Format, help, output};
@@ -39,7 +41,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
     let criteria = arguments.criteria.criteria();
     let merged =
         arguments.criteria.known().and_then(|known| merge(&find(&arguments.soaks)?, known));
-    let Merged { plan, tally, missing } = match merged {
+    let Merged { plan, tally, missing, fingerprints } = match merged {
         Ok(merged) => merged,
         Err(why) => {
             // Overwrite the reports of an earlier merge, which could be mistaken for this one's.
@@ -66,7 +68,8 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         summary = summary.ended_by(&Problem { exit_code: exit_code::UNKNOWN, text });
     }
     claim(&arguments.out, plan.cells.len(), &summary).map_err(usage)?;
-    let written = write_scenarios(&arguments.out, &plan)
+    let written = write_fingerprints(&arguments.out, &fingerprints)
+        .and_then(|()| write_scenarios(&arguments.out, &plan))
         .and_then(|()| write_reports(&arguments.out, &summary));
     if let Err(error) = written {
         anyhow::bail!(storage::explain(&error));

@@ -154,7 +154,7 @@ fn note_states(soak: &Path, frontend: &dyn Frontend) {
 
 /// The path of a scenario's corpus, relative to a soak's directory. It does not depend on the build
 /// of the system or of whitewater.
-fn file_of(scenario: &Settings, search: Search) -> PathBuf {
+pub(crate) fn file_of(scenario: &Settings, search: Search) -> PathBuf {
     let mut scenario = guided(scenario, &[]);
     scenario.binary = None;
     let digest = blake3::hash(&serde_json::to_vec(&scenario).expect("a scenario is JSON"));

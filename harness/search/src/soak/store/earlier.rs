@@ -48,7 +48,7 @@ pub fn read(folders: &[PathBuf], plan: &Plan, caveats: &mut Vec<String>) -> Opti
             continue;
         }
 
-        then.cells.iter().for_each(|it| seen::add(&it.scenario, None, None));
+        then.cells.iter().for_each(|it| seen::add(&it.scenario));
         let text = std::fs::read(folder.join("summary.json")).unwrap_or_default();
         let text = migrate::masked_summary(text);
         if let Ok(Summary { memory: Some(memory) }) = serde_json::from_slice(&text) {
