@@ -102,6 +102,7 @@ mod tradeoff;
 mod transactions;
 #[cfg(target_arch = "x86_64")]
 mod unmodified;
+mod user_files;
 mod verdicts;
 mod viewer;
 #[cfg(target_arch = "x86_64")]
