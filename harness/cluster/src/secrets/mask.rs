@@ -200,12 +200,17 @@ impl Mask {
     }
 
     fn digests_in(&self, text: &[u8]) -> Vec<Range<usize>> {
-        let (mut found, mut start) = (Vec::new(), 0);
-        for digits in text.split(|it| !it.is_ascii_hexdigit()) {
-            if digits.first_chunk().is_some_and(|it: &[u8; DIGITS_MIN]| self.digests.contains(it)) {
-                found.push(start..start + digits.len());
+        let is_digit = |it: &&u8| it.is_ascii_hexdigit();
+        let (mut found, mut at) = (Vec::new(), 0);
+        while at < text.len() {
+            if text[at].is_ascii_hexdigit() {
+                let start = at - text[..at].iter().rev().take_while(is_digit).count();
+                at += text[at..].iter().take_while(is_digit).count();
+                let first = text[start..at].first_chunk::<DIGITS_MIN>();
+                found.extend(first.filter(|it| self.digests.contains(*it)).map(|_| start..at));
             }
-            start += digits.len() + 1;
+            // No digest fits between two probes.
+            at += DIGITS_MIN;
         }
         found
     }
