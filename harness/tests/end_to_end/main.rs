@@ -63,6 +63,7 @@ mod lockstep;
 mod logs;
 mod maelstrom;
 mod maelstrom_lockstep;
+mod masked_copies;
 mod members;
 #[cfg(target_arch = "x86_64")]
 mod observers;
@@ -102,6 +103,7 @@ mod tradeoff;
 mod transactions;
 #[cfg(target_arch = "x86_64")]
 mod unmodified;
+mod user_files;
 mod verdicts;
 mod viewer;
 #[cfg(target_arch = "x86_64")]
