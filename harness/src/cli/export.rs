@@ -108,21 +108,13 @@ fn write_masked(directories: &[PathBuf], out: &Path) -> Result<(), String> {
         ));
     }
 
-    let mut written = masked_copy::Written::default();
+    let mut omissions = Vec::new();
     output_file::write(out, &directories[0], "", |out| {
         masked_copy::write(directories, out)
-            .map(|it| written = it)
+            .map(|it| omissions = it)
             .map_err(|it| std::io::Error::other(format!("{it:#}")))
     })?;
 
-    let masked_copy::Written { omissions, unverified } = written;
-    if !unverified.is_empty() {
-        output::print_note(&format!(
-            "runs of an earlier version cannot confirm the values of {}: if one has changed since, \
-             the copy may show it",
-            Vec::from_iter(unverified).join(", ").escape_debug()
-        ));
-    }
     if !omissions.is_empty() {
         output::print_note(&format!(
             "the copy omits {} that may hold secrets; {} in it lists them",

@@ -353,6 +353,26 @@ fn a_resumed_soak_needs_its_earlier_values_too() {
     assert!(copy.values().all(|it| !it.contains("Hush")));
 }
 
+#[test]
+#[ignore = "second tier"]
+fn a_run_without_fingerprints_is_copied_only_if_its_log_confirms_each_variable() {
+    let Some(scene) = scene() else { return };
+    let variables = PLAIN.set(&scene, 0);
+    let run = format!("{variables} whitewater run {} --seed 1 --out out", PLAIN.flags);
+    expect(&scene, &run, VIOLATION, "CORRUPT");
+
+    // As an earlier version stored it.
+    let path = scene.path("out/latest/run.json");
+    let mut manifest = crate::scene::read_json(&path);
+    manifest.as_object_mut().unwrap().remove("has_secrets");
+    std::fs::write(path, manifest.to_string()).unwrap();
+    shell(&scene, "rm out/latest/.whitewater-fingerprints.json");
+
+    assert!(exported(&scene, &variables, "out").unwrap().values().all(|it| !it.contains("Hush")));
+    let other = PLAIN.sources[0].value(1);
+    assert_eq!(exported(&scene, &format!("{variables} JOB_TOKEN={other}"), "out"), None);
+}
+
 /// Two soaks differ only in their secrets, so any digest in which their copies differ depends on one.
 #[test]
 #[ignore = "second tier"]

@@ -132,7 +132,7 @@ impl Secrets {
     }
 
     /// The secrets in these variables of this process.
-    fn of_variables<'a>(names: impl IntoIterator<Item = &'a str>) -> Secrets {
+    pub fn of_variables<'a>(names: impl IntoIterator<Item = &'a str>) -> Secrets {
         let mut scanner = Scanner::default();
         for name in names {
             scanner.named(name, &std::env::var(name).unwrap_or_default());

@@ -47,19 +47,11 @@ pub struct Omission {
     pub why: &'static str,
 }
 
-/// What the user should know about a copy.
-#[derive(Default)]
-pub struct Written {
-    pub omissions: Vec<Omission>,
-    /// The variables whose present values were masked, although a run cannot confirm them.
-    pub unverified: BTreeSet<String>,
-}
-
 /// Writes the archive of these directories.
 ///
 /// # Errors
 /// A file cannot be read or written, or a secret is no longer known. `out` is then incomplete.
-pub fn write(roots: &[PathBuf], out: &mut dyn Write) -> Result<Written> {
+pub fn write(roots: &[PathBuf], out: &mut dyn Write) -> Result<Vec<Omission>> {
     let survey = Survey::of(roots)?;
     let mask = survey.secrets.mask();
     let digests = Digests::of(&survey, &mask);
@@ -81,7 +73,7 @@ pub fn write(roots: &[PathBuf], out: &mut dyn Write) -> Result<Written> {
         copy.add_new(&name_of(root)?.join(OMISSIONS), String::from_iter(lines).as_bytes())?;
     }
     copy.tar.into_inner()?.finish()?;
-    Ok(Written { omissions: copy.omissions, unverified: survey.unverified })
+    Ok(copy.omissions)
 }
 
 /// A relative path keeps its place, so that the commands in a summary work after extraction.

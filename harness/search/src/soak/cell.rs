@@ -34,6 +34,10 @@ pub struct Cell {
     /// The directory to which its paths are relative; absent in old plans.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub directory: Option<String>,
+    /// The list `heuristics` as a stored plan has it. Earlier versions kept the order of its items, on
+    /// which the name of the cell's corpus depends.
+    #[serde(skip)]
+    pub stored_heuristics: Option<Json>,
 }
 
 /// The settings that do not come from whitewater's defaults.
@@ -182,6 +186,7 @@ mod tests {
             scenario: keys(resolved).resolve().unwrap(),
             given,
             directory: None,
+            stored_heuristics: None,
         }
     }
 

@@ -265,7 +265,7 @@ pub fn cells(
             scenario.time_limit.0 = limit;
         }
         let directory = std::env::current_dir().ok().map(|it| it.display().to_string());
-        Ok(Cell { name, scenario, given, directory })
+        Ok(Cell { name, scenario, given, directory, stored_heuristics: None })
     };
     combined.into_iter().map(cell).collect()
 }
@@ -484,8 +484,11 @@ impl Plan {
             }
             _ => {}
         }
-        let plan: Plan =
-            serde_json::from_value(json).map_err(|error| problem(error.to_string()))?;
+        let mut plan = Plan::deserialize(&json).map_err(|error| problem(error.to_string()))?;
+        for (at, cell) in plan.cells.iter_mut().enumerate() {
+            cell.stored_heuristics =
+                json["cells"][at]["scenario"]["options"].get("@heuristics").cloned();
+        }
         let is_usable = !plan.cells.is_empty() && (1..=plan.shard.of).contains(&plan.shard.number);
         if is_usable { Ok(plan) } else { Err(problem("invalid plan".to_owned())) }
     }

@@ -82,6 +82,7 @@ pub fn plan(cells: usize, runs: Option<u64>, shard: Shard) -> Plan {
         scenario: Settings::default(),
         given: None,
         directory: None,
+        stored_heuristics: None,
     };
     let cells = (0..cells).map(cell).collect();
     Plan { cells, first_seed: 100, is_seed_given: true, runs, shard, ..Plan::empty(0) }

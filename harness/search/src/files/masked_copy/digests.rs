@@ -16,7 +16,7 @@ use super::survey::Survey;
 use crate::guide::Search;
 use crate::pack;
 use crate::run::inputs;
-use crate::soak::plan::Plan;
+use crate::soak::plan::{Cell, Plan};
 use crate::soak::schedule::guides::file_of;
 
 /// A larger file is no configuration file, and nobody can guess the rest of it.
@@ -107,11 +107,11 @@ impl Digests {
         for cell in &plan.cells {
             let text = serde_json::to_string_pretty(&cell.scenario).unwrap_or_default();
             let masked = serde_json::from_str(&mask.record(&text, Quoting::Numbers));
-            let masked = masked.unwrap_or_default();
+            let masked = Cell { scenario: masked.unwrap_or_default(), ..cell.clone() };
 
             for search in [Search::Episodes, Search::Sequences] {
                 let name = file_of(&masked, search).file_name().unwrap_or_default().into();
-                self.renamed.insert(soak.join(file_of(&cell.scenario, search)), name);
+                self.renamed.insert(soak.join(file_of(cell, search)), name);
             }
         }
     }

@@ -16,7 +16,7 @@ use serde_json::json;
 use crate::executor::frontend::Frontend;
 use crate::guide::ledger::sequences::SequenceCoverage;
 use crate::guide::ledger::{Coverage, Ledger};
-use crate::guide::{Chooser, Earlier, Search, guided};
+use crate::guide::{Chooser, Earlier, Search};
 use crate::soak::merge;
 use crate::soak::plan::{Cell, Plan};
 use crate::soak::reports::summary::Summary;
@@ -68,7 +68,7 @@ impl Guides {
             let earlier = Earlier { nights: nights.clone(), tonight: tally.cells[at].cases.runs() };
             let chooser =
                 Chooser::resume(&search, ledger, &earlier, (plan.shard.number - 1, plan.shard.of));
-            (file_of(&cell.scenario, search.search), chooser)
+            (file_of(cell, search.search), chooser)
         };
         Guides { by_cell: plan.cells.iter().enumerate().map(guide).collect() }
     }
@@ -152,11 +152,14 @@ fn note_states(soak: &Path, frontend: &dyn Frontend) {
     }
 }
 
-/// The path of a scenario's corpus, relative to a soak's directory. It does not depend on the build
+/// The path of a cell's corpus, relative to a soak's directory. It does not depend on the build
 /// of the system or of whitewater.
-pub(crate) fn file_of(scenario: &Settings, search: Search) -> PathBuf {
-    let mut scenario = guided(scenario, Default::default());
-    scenario.binary = None;
+pub(crate) fn file_of(cell: &Cell, search: Search) -> PathBuf {
+    let own = cell.stored_heuristics.clone().unwrap_or_else(|| json!(cell.scenario.heuristics()));
+    let heuristics =
+        [json!("all")].into_iter().chain(own.as_array().into_iter().flatten().cloned());
+    let mut scenario = Settings { binary: None, heuristics: None, ..cell.scenario.clone() };
+    scenario.options.insert("@heuristics".to_owned(), heuristics.collect());
     let digest = blake3::hash(&serde_json::to_vec(&scenario).expect("a scenario is JSON"));
 
     // A ledger of sequences alone must not hide an older one with points.
@@ -181,11 +184,9 @@ fn inherit(
         }
 
         let earlier = plan.cells.iter().filter(|it| cell.inherits(it));
-        let mut paths =
-            [cell].into_iter().chain(earlier).map(|it| soak.join(file_of(&it.scenario, search)));
+        let mut paths = [cell].into_iter().chain(earlier).map(|it| soak.join(file_of(it, search)));
         let Some(path) = paths.find(|it| it.exists()) else {
-            let others =
-                plan.cells.iter().filter(|it| soak.join(file_of(&it.scenario, search)).exists());
+            let others = plan.cells.iter().filter(|it| soak.join(file_of(it, search)).exists());
             misses.extend(others.map(|it| cell.differences(it)));
             continue;
         };
@@ -208,4 +209,29 @@ fn inherit(
         frontend.note(&format!("{name}: starting a new corpus; the nearest one differs in {keys}"));
     }
     ledger
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_corpus_keeps_the_name_that_the_order_of_its_stored_heuristics_gave_it() {
+        let mut stored =
+            json!(crate::soak::testing::plan(1, None, crate::soak::plan::Shard::WHOLE));
+        let directory = tempfile::tempdir().unwrap();
+        let mut read = |heuristics: [&str; 2]| {
+            stored["cells"][0]["scenario"]["options"] = json!({ "@heuristics": heuristics });
+            let path = directory.path().join("plan.json");
+            fs::write(&path, stored.to_string()).unwrap();
+            Plan::read(&path).unwrap().cells.remove(0)
+        };
+        let [earlier, now] =
+            [["drawn-start", "recover"], ["recover", "drawn-start"]].map(&mut read);
+        let unstored = Cell { stored_heuristics: None, ..now.clone() };
+
+        assert!(now.inherits(&earlier));
+        assert_ne!(file_of(&earlier, Search::Episodes), file_of(&now, Search::Episodes));
+        assert_eq!(file_of(&unstored, Search::Episodes), file_of(&now, Search::Episodes));
+    }
 }
