@@ -99,6 +99,11 @@ pub fn rate(
     let stop = listen(&runtime);
     // Use a separate directory, so that `latest` still points to the recorded run afterwards.
     let out = out.join("variants");
+    if out.exists() && !out.is_dir() {
+        return Err(
+            usage(format!("{} is a file: choose another --out", results::shown(&out))).into()
+        );
+    }
     let is_own_folder = results::derived::is_free(&out, |_| false);
     let launcher = Launcher {
         should_stop: &|| stop.load(Ordering::Relaxed),

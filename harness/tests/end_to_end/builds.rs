@@ -83,6 +83,55 @@ fn an_edit_of_any_file_that_a_build_has_read_renews_it_and_nothing_else_does() {
 
 #[test]
 #[ignore = "second tier"]
+fn each_checkout_gets_a_build_of_its_own_sources_above_the_system_file() {
+    let scene = project(
+        "version = '1'\nbuild = ['sh', '{system_dir}/build.sh']\nbuilds = '{cache_dir}/out'",
+    );
+    let system = fs::read(scene.path("project/system.toml")).unwrap();
+    for checkout in ["one", "two"] {
+        scene.file(&format!("{checkout}/.git"), "");
+        scene.file(&format!("{checkout}/test/system.toml"), &system);
+        scene.file(&format!("{checkout}/test/build.sh"), r#"cat "${0%/*}/../src/main.c" >out"#);
+    }
+
+    let cache = scene.path("cache");
+    for (checkout, source) in [("one", "a"), ("two", "b"), ("two", "c"), ("one", "a")] {
+        scene.file(&format!("{checkout}/src/main.c"), source);
+        let args = format!("list bugs --system {checkout}/test");
+        scene
+            .start_with(&args, &[("WHITEWATER_CACHE", cache.to_str().unwrap())])
+            .finish()
+            .expect(VALID);
+        assert_eq!(fs::read_to_string(cache.join("x-1/out")).unwrap(), source, "{checkout}");
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_build_is_renewed_by_a_skipped_source_a_new_directory_and_an_edit_while_it_runs() {
+    let scene = project(
+        "version = '1'\nbuild = ['sh', '{system_dir}/build.sh']\nbuilds = '{cache_dir}/out'",
+    );
+    // Only the first build reads the header, and the editor changes `main.c` during the second.
+    let script = r#"cd "${0%/*}"
+        test -e built || { cat header.h; echo >built; }
+        cat main.c */*.c >"$OLDPWD/out" 2>/dev/null
+        ! grep -q second main.c || echo third >main.c"#;
+    scene.file("project/build.sh", script);
+    scene.file("project/header.h", "first");
+    scene.file("project/main.c", "first");
+    assert_eq!([build(&scene), build(&scene)], [true, false]);
+
+    scene.file("project/main.c", "second");
+    assert_eq!([build(&scene), build(&scene), build(&scene)], [true, true, false]);
+    for source in ["project/header.h", "project/new/a.c"] {
+        scene.file(source, "second");
+        assert_eq!([build(&scene), build(&scene)], [true, false], "{source}");
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
 fn a_version_keeps_only_a_release_in_the_cache() {
     // Like make, this build need not read its sources.
     for (argument, builds, is_kept) in [
@@ -115,4 +164,26 @@ fn an_output_in_the_project_is_renewed_if_another_build_has_replaced_it() {
         2,
         "the records are in the cache"
     );
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_base_is_refused_if_it_is_the_system_under_test_or_would_replace_its_binary() {
+    let scene = Scene::new("builds-base");
+    let keys =
+        "command = ['{system_dir}/server']\nbuild = ['cp', '/bin/true', '{system_dir}/server']";
+    scene.file("system.toml", format!("name = 'x'\n{keys}\n{MODEL}"));
+    fs::copy("/bin/false", scene.path("server")).unwrap();
+    if !crate::own_networks::allows_with(&scene, "traced-programs", None) {
+        return;
+    }
+
+    let refusal = |flags: &str| {
+        let done =
+            scene.whitewater(&format!("soak --system system.toml --runs 1 --base . {flags}"));
+        done.expect(results::exit_code::USAGE).words()
+    };
+    assert!(refusal("--binary ./server").contains("would replace the --binary"));
+    assert_eq!(fs::read(scene.path("server")).unwrap(), fs::read("/bin/false").unwrap());
+    assert!(refusal("").contains("names the build under test"));
 }

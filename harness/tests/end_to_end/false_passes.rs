@@ -222,3 +222,18 @@ fn evidence_of_an_unknown_form_shows_no_effect() {
         scene.whitewater("check out/latest").expect(UNKNOWN).words().contains("never took effect")
     );
 }
+
+#[test]
+#[ignore = "second tier"]
+fn a_trigger_that_expired_is_not_covered() {
+    let scene = Scene::new("false-passes-expired");
+    let fault = "kind = 'kill-one'\nfor = '100ms'\nwhen.message = 'apend'\npatience = '100ms'";
+    scene.file(
+        "a.toml",
+        format!("mode = 'lockstep'\nfaults = []\ntime_limit = '1s'\n[[fault]]\n{fault}"),
+    );
+    let verdict = scene.whitewater("run a.toml --nodes 3 --format json").json();
+    assert!(
+        crate::scene::check(&verdict, "not-covered")["reason"].as_str().unwrap().contains("apend")
+    );
+}

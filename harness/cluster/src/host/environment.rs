@@ -12,9 +12,10 @@ pub const PASS_VARIABLE: &str = "WHITEWATER_PASS_ENV";
 const BASIC: [&str; 3] = ["PATH", "HOME", "LANG"];
 
 /// Lists of paths from which a runtime loads code. Without them, an installed copy would be tested.
-const SEARCH_PATHS: [&str; 13] = [
+const SEARCH_PATHS: [&str; 14] = [
     "JAVA_HOME",
     "LD_LIBRARY_PATH",
+    "BUNDLE_GEMFILE",
     "CLASSPATH",
     "DOTNET_ROOT",
     "ERL_LIBS",
@@ -29,8 +30,8 @@ const SEARCH_PATHS: [&str; 13] = [
 ];
 
 /// These select code too, but are no lists of paths.
-const SELECTORS: [&str; 6] =
-    ["BUNDLE_GEMFILE", "LUA_CPATH", "LUA_PATH", "NODENV_VERSION", "PYENV_VERSION", "RBENV_VERSION"];
+const SELECTORS: [&str; 5] =
+    ["LUA_CPATH", "LUA_PATH", "NODENV_VERSION", "PYENV_VERSION", "RBENV_VERSION"];
 
 /// These may load code, but may as well hold a password, or instrument whitewater itself.
 const OPTIONS: [&str; 7] = [
@@ -65,8 +66,13 @@ pub(crate) fn value(name: &str) -> Option<String> {
         return Some(value);
     }
 
-    // The dynamic loader expands `$ORIGIN`.
-    let absolute = |entry: &str| match std::path::absolute(entry) {
+    // Python and Java take an empty entry for the working directory. The loader expands `$ORIGIN`.
+    let fills_empty = !value.is_empty() && ["PYTHONPATH", "CLASSPATH"].contains(&name);
+    let absolute = |entry: &str| match std::path::absolute(if entry.is_empty() && fills_empty {
+        "."
+    } else {
+        entry
+    }) {
         Ok(path) if !entry.starts_with(['/', '$']) => path.display().to_string(),
         _ => entry.to_owned(),
     };

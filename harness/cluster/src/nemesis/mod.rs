@@ -34,7 +34,7 @@ pub use kinds::damage::{Damage, DamageKind};
 pub use kinds::kill::HALT_KEYS;
 pub use kinds::membership::{Members, removes_several};
 pub use kinds::restart::Restart;
-pub use planning::restrict_to_live;
+pub use planning::{LINK_DESCRIPTIONS, restrict_to_live};
 
 #[derive(Debug)]
 pub struct FaultKind {

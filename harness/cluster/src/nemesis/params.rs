@@ -35,7 +35,7 @@ const OF_LINKS: [&str; 13] = [
 fn names(kind: &FaultKind) -> Vec<&'static str> {
     let Some(group) = kind.group else { return vec![STAGE] };
     let own: &[&str] = match group {
-        Group::Kill => &HALT_KEYS,
+        Group::Kill => HALT_KEYS,
         Group::Damage => &["place"],
         Group::Disk => &["skip", "once", "errno", "drop_dirty"],
         Group::Pause | Group::Transfer => &[],

@@ -17,8 +17,8 @@ use super::{
 };
 
 /// Parameters that only describe the `links` of a fault.
-pub(super) const LINK_DESCRIPTIONS: [&str; 6] =
-    ["sides", "bridge", "blocked", "ring", "zones", "spared"];
+/// The parameters that describe how the links of a fault were chosen.
+pub const LINK_DESCRIPTIONS: [&str; 6] = ["sides", "bridge", "blocked", "ring", "zones", "spared"];
 
 /// Enough to find any four of nine nodes, except once in 10^13 faults.
 const DRAWS_MAX: usize = 4_000;

@@ -75,6 +75,10 @@ impl Ports {
     pub fn has_others(&self) -> bool {
         self.0.keys().any(|name| name != Ports::CLIENT && name != Ports::PEER)
     }
+
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        self.0.keys().map(String::as_str)
+    }
 }
 
 impl Serialize for Port {

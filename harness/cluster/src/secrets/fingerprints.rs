@@ -77,6 +77,16 @@ impl Fingerprints {
         Fingerprints { secrets, sources: vec![source] }
     }
 
+    /// Stands for a file that is lost or damaged. No value matches it, so the export is refused.
+    pub fn lost() -> Fingerprints {
+        let (name, value) = (
+            "a secret of a shard without its fingerprints".to_owned(),
+            machine::entropy().to_string(),
+        );
+        let secrets = [Fingerprint::new(&Secret { name, value, needs_name: false })].into();
+        Fingerprints { secrets, sources: Vec::new() }
+    }
+
     /// `None` if the directory has none.
     ///
     /// # Errors

@@ -104,6 +104,26 @@ impl Secrets {
         let unset = Secrets::inherited_variables(manifest).filter(is_unset);
         let mut all = BTreeSet::from_iter(unset.map(|it| format!("the variable {it}")));
 
+        // Only a log can show that a variable still has the run's value.
+        let is_logged = |name: &&str| {
+            let mask = Secrets::of_variables([*name]).mask();
+            let mut logs = manifest.nodes.iter().flat_map(|it| std::fs::read(run.node_log(it)));
+            // It must not be a mere part of the logged value.
+            let goes_on = |byte: Option<&u8>| {
+                byte.is_some_and(|it| it.is_ascii_alphanumeric() || b"-_".contains(it))
+            };
+            logs.any(|log| {
+                mask.find(&log)
+                    .into_iter()
+                    .any(|at| !goes_on(log[..at.start].last()) && !goes_on(log.get(at.end)))
+            })
+        };
+        let unconfirmed =
+            Secrets::inherited_variables(manifest).filter(|it| !is_unset(it) && !is_logged(it));
+        all.extend(
+            unconfirmed.map(|it| format!("the earlier value of {it}, which may have changed")),
+        );
+
         if let Some(inputs) = &manifest.internal.inputs {
             let files = files::of(&manifest.scenario, Some(inputs), Some(run));
             let defined = variables(Some(inputs), &files);
@@ -114,7 +134,7 @@ impl Secrets {
     }
 
     /// The variables that gave a run a secret, and of which its manifest has not even a digest.
-    pub fn inherited_variables(manifest: &Manifest) -> impl Iterator<Item = &str> {
+    fn inherited_variables(manifest: &Manifest) -> impl Iterator<Item = &str> {
         let programs = manifest.internal.inputs.as_ref().map(|it| &it.programs);
         omitted::variables(manifest).filter(move |name| {
             !programs.is_some_and(|it| it.contains_key(&format!("variable {name}")))
@@ -132,7 +152,7 @@ impl Secrets {
     }
 
     /// The secrets in these variables of this process.
-    pub fn of_variables<'a>(names: impl IntoIterator<Item = &'a str>) -> Secrets {
+    fn of_variables<'a>(names: impl IntoIterator<Item = &'a str>) -> Secrets {
         let mut scanner = Scanner::default();
         for name in names {
             scanner.named(name, &std::env::var(name).unwrap_or_default());

@@ -3,10 +3,12 @@
 //! An unknown name would switch off whatever the right one switches on, and the run would pass.
 
 use protocol::describe::FEATURES;
+use protocol::framing::Framing;
 use results::spelling::{refuse_typo, require};
 
 use super::tables::observer::check_event;
-use super::{Http, System, model};
+use super::{Http, Request, System, model};
+use crate::net::Ports;
 
 const MODES: [&str; 3] = ["tcp", "stdio", "lockstep"];
 
@@ -22,9 +24,8 @@ const CLIENT_FEATURES: [&str; 9] = [
     "versioned-read",
 ];
 
-/// A custom workload may send further requests, and a server may define further methods.
+/// A custom workload may send further requests.
 const HTTP_REQUESTS: [&str; 5] = ["read", "write", "cas", "setup", "local_read"];
-const HTTP_METHODS: [&str; 6] = ["GET", "HEAD", "PUT", "POST", "PATCH", "DELETE"];
 
 const MANUAL: &str = "docs/reference/system-files.md";
 
@@ -35,6 +36,18 @@ impl System {
         self.trace_events.iter().try_for_each(|it| check_event(it))?;
         for feature in self.features.iter().flatten() {
             require("feature of nodes", feature, FEATURES, "node/protocol/PROTOCOL.md")?;
+        }
+
+        // The framing applies to the port `peer`, and without `[client]` the port `client` gets the requests.
+        let special = [
+            (Ports::PEER, self.peer_framing != Framing::Opaque),
+            (Ports::CLIENT, self.client.is_none()),
+        ];
+        let absent = special
+            .into_iter()
+            .filter(|(name, is_used)| *is_used && self.ports.number(name).is_none());
+        for name in self.ports.names() {
+            refuse_typo("port", name, absent.clone().map(|(name, _)| name))?;
         }
 
         let Some(client) = &self.client else { return Ok(()) };
@@ -49,7 +62,7 @@ fn validate_http(Http(exchanges): &Http) -> Result<(), String> {
     for (request, exchange) in exchanges {
         let absent = HTTP_REQUESTS.into_iter().filter(|it| !exchanges.contains_key(*it));
         refuse_typo("request in `client.http`", request, absent.chain(["local-read"]))?;
-        refuse_typo("HTTP method", &exchange.method, HTTP_METHODS)?;
+        require("HTTP method", &exchange.method, Request::METHODS, MANUAL)?;
     }
     Ok(())
 }

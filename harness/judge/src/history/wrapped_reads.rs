@@ -37,7 +37,7 @@ pub fn qualify(
         && let Some((line, value)) = first_wrapped(source, returned, watch)
     {
         let reason = format!(
-            "no read returns a value as it was written, but line {line} has one within {value}"
+            "no read returns a value as it was written, but line {line} may have one within {value}"
         );
         let doubt = Check::new(&judged.checks[0].name, CheckVerdict::Unknown, reason);
         judged.checks = vec![doubt.with_advice("Record only the value of each read.").into()];
@@ -63,7 +63,7 @@ fn first_wrapped(
                     if written.contains(&value) {
                         return None;
                     }
-                    if first.is_none() && wrapper::wraps(&value, &|it| written.contains(it)) {
+                    if first.is_none() && may_hold(&value, &written, returned) {
                         first = Some((event.line, value));
                     }
                 }
@@ -72,6 +72,17 @@ fn first_wrapped(
         }
     }
     first
+}
+
+/// Whether a result may stand for a written value: it contains one, or adds fields to one, or is a
+/// structure although all of them are plain.
+fn may_hold(result: &Value, written: &HashSet<Value>, returned: Returned) -> bool {
+    let is_other_form = || {
+        written.iter().any(|it| wrapper::extends(result, it))
+            || !written.is_empty() && !written.iter().any(wrapper::has_parts)
+    };
+    wrapper::wraps(result, &|it| written.contains(it))
+        || returned == Returned::Value && wrapper::has_parts(result) && is_other_form()
 }
 
 fn is_read(f: &str) -> bool {

@@ -71,6 +71,12 @@ pub fn wraps(value: &Value, is_wanted: &dyn Fn(&Value) -> bool) -> bool {
     !paths_to(value, is_wanted).is_empty()
 }
 
+/// Whether a value has all the fields of a collection, and more.
+pub fn extends(value: &Value, collection: &Value) -> bool {
+    let (all, some) = (parts(value), parts(collection));
+    !some.is_empty() && some.len() < all.len() && some.iter().all(|it| all.contains(it))
+}
+
 /// The items of a collection, each with its index or key.
 fn parts(value: &Value) -> Vec<(Value, Value)> {
     if let Some(items) = value.items() {

@@ -19,7 +19,8 @@ const FIRST_EVENT_BYTES: u64 = 256;
 pub fn is_history(source: &HistorySource, should_stop: &ShouldStop) -> bool {
     looks_like_history(source, should_stop)
         || match HistoryReader::open_source(source, should_stop) {
-            Ok(mut events) => matches!(events.next(), Some(Ok(_))),
+            // A server's log in JSON may have the fields `process` and `type` too.
+            Ok(mut events) => matches!(events.next(), Some(Ok(event)) if !event.f.is_empty()),
             Err(error) => !matches!(error, results::Error::Line { .. }),
         }
 }

@@ -133,6 +133,10 @@ impl Discovery {
         };
         let unpacked = match history::unpack(archive, &|name| name.starts_with(inner)) {
             Ok(unpacked) => unpacked,
+            // A directory may hold archives of any kind.
+            Err(_) if root.is_dir() => {
+                return self.skip(archive, Why::Unexamined("an archive that cannot be unpacked"));
+            }
             Err(error) => {
                 self.errors.push(error.to_string());
                 return;

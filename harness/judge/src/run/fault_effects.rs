@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use cluster::nemesis::kinds::disk::DISK_STALL;
 use cluster::nemesis::kinds::stall;
+use results::fault_log::Cause;
 use results::fault_log::FaultEvidence::Acted;
 use results::fault_log::SkipReason;
 use results::scenario::heuristics::{Heuristic, Heuristics};
@@ -41,6 +42,21 @@ pub fn required(
     count_faults(
         faults.iter().filter(|it| !is_rival(it) && !is_prelude(it) && !preempted.contains(&it.id)),
     )
+}
+
+/// The scripted faults that were injected when their `patience` ended, and not at their event.
+pub fn expired_triggers(scenario: &Settings, faults: &[FaultEvent]) -> Vec<String> {
+    let scripted: BTreeSet<u64> = under_faults::scripted_ids(scenario).collect();
+    let injected = faults.iter().filter(|it| it.op == FaultOp::Inject && scripted.contains(&it.id));
+    let expired = injected.filter_map(|it| match it.cause() {
+        Cause::Expired { when, .. } => Some(format!(
+            "{} at {}, which did not occur in time",
+            it.fault,
+            serde_json::json!(when)
+        )),
+        _ => None,
+    });
+    Vec::from_iter(BTreeSet::from_iter(expired))
 }
 
 /// The faults without an effect that overlap a disaster recovery, which holds most nodes down.

@@ -305,6 +305,7 @@ impl Records<'_> {
     fn not_covered(&self, shortfall: &Shortfall) -> Vec<String> {
         let scenario = &self.manifest.scenario;
         let mut limits = fault_effects::skipped_optional_faults(scenario, self.faults);
+        limits.extend(fault_effects::expired_triggers(scenario, self.faults));
         if self.manifest.internal.has_partial_episodes {
             limits.push(
                 "the parts of targeted tests that did not take place (see episodes.json)".into(),

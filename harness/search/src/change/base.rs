@@ -16,7 +16,8 @@ use std::time::Duration;
 
 use cluster::manifest::{Entry, Listing, Manifest};
 use cluster::system::{
-    SYSTEM_FILE, built_in_names, file_of, is_compose, is_solution, split_version,
+    Places, SYSTEM_FILE, System, built_in_names, cache, file_of, fill, is_compose, is_solution,
+    split_version,
 };
 use results::{Settings, Span};
 use tracer::origin::Runtime;
@@ -88,7 +89,7 @@ impl Base {
 
         let [own, its] = [&prepared, candidate].map(|it| {
             let (system, _version) = split_version(it.system_name());
-            (system, it.product())
+            (Path::new(system).canonicalize().unwrap_or(system.into()), it.product())
         });
         let is_same = own == its && prepared.place("cache_dir") == candidate.place("cache_dir");
         match candidate.binary() {
@@ -409,6 +410,9 @@ fn build(
 
     let before = candidate.system_version();
     let scenario = Settings { system: name.to_owned(), binary: None, ..scenario };
+    if candidate.binary().is_some() && would_replace(&scenario.system, candidate) {
+        return Err(usage("its build would replace the --binary: copy that elsewhere first"));
+    }
     let base = frontend.prepare(scenario.clone())?;
     if candidate.system_version() != before || !is_built_in && base.shares_output_with(candidate) {
         return Err(usage(
@@ -423,6 +427,20 @@ fn build(
         }
         None => Ok(base),
     }
+}
+
+/// Whether a system has a build, whose product is the candidate's file.
+fn would_replace(name: &str, candidate: &Prepared) -> bool {
+    let product = || {
+        let system = System::load(name).ok().filter(|it| !it.build.is_empty())?;
+        let places = Places::of_this_binary().ok()?.of_system(name, &system).ok()?;
+        Path::new(&fill(&system.product(&places)?, &places).ok()?).canonicalize().ok()
+    };
+    // A release in the cache is not built again.
+    let is_users = |it: &PathBuf| !it.starts_with(cache::root());
+    product()
+        .filter(is_users)
+        .is_some_and(|it| candidate.product().and_then(|it| it.canonicalize().ok()) == Some(it))
 }
 
 /// The placements to try: the base's whole tree, and then only its program.

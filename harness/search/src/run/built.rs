@@ -84,7 +84,8 @@ impl Built {
     /// Checks that the system has the scenario's seeded bugs and options.
     pub fn check(&self, scenario: &Settings) -> Result<(), UsageError> {
         check_bugs(scenario, &self.system, self.describe.as_ref())?;
-        self.options.check(&scenario.options).map_err(UsageError)
+        self.options.check(&scenario.options).map_err(UsageError)?;
+        self.system.check_promised_options(&scenario.options).map_err(UsageError)
     }
 }
 

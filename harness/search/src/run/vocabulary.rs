@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use cluster::manifest::Manifest;
 use cluster::nemesis::kinds::operators::PREFIX as ACTION;
 use cluster::nemesis::needs::{self, Steps};
 use cluster::programs::OwnWorkload;
@@ -19,6 +20,8 @@ use results::scenario::KEYS;
 use results::spelling::refuse_typo;
 use results::{RunDir, RunVerdict, Settings};
 use workloads::catalogue;
+
+use crate::situations::cases::CASES;
 
 /// The names that some runs add to the built-in ones.
 #[derive(Default)]
@@ -56,9 +59,13 @@ impl Vocabulary {
         let actions = verdict.faults.iter().filter(|it| it.fault.starts_with(ACTION));
         self.actions.extend(actions.map(|it| it.fault.clone()));
 
-        let reads = run.map(Reads::of_run).filter(|it| !self.reads.contains(it));
-        self.reads.extend(reads);
-        self.has_own_operations = true;
+        let Some(Ok(manifest)) = run.map(|it| Manifest::read(&it.manifest())) else {
+            self.has_own_operations = true;
+            return;
+        };
+        let mut workloads = manifest.scenario.workload.split(',');
+        self.has_own_operations |= workloads.any(|it| catalogue::named(it.trim()).is_none());
+        self.reads.extend((!self.reads.contains(&manifest.reads)).then(|| manifest.reads.clone()));
     }
 
     fn add_workloads(&mut self, names: &str) {
@@ -94,6 +101,10 @@ impl Vocabulary {
         }
         for operation in &system.model.blocking {
             own.check_operation(operation).map_err(|why| format!("`model.blocking`: {why}"))?;
+        }
+        for id in system.impossible_cases.keys() {
+            let checked = refuse_typo("case", id, CASES.iter().map(|it| it.id));
+            checked.map_err(|why| format!("`impossible_cases`: {why}"))?;
         }
         for bug in &system.known_bug {
             let checked = own.check_failure(&bug.into(), &bug.needs);

@@ -164,7 +164,10 @@ pub fn merge(folders: &[PathBuf], known: Known) -> Result<Merged, String> {
     }
 
     let mut fingerprints = Fingerprints::default();
-    let of_shards = folders.iter().flat_map(|it| Fingerprints::read(it)).flatten();
+    let of_shards = folders.iter().filter_map(|it| match Fingerprints::read(it) {
+        Ok(None) => plan.has_fingerprints.then(Fingerprints::lost),
+        read => read.unwrap_or_else(|_| Some(Fingerprints::lost())),
+    });
     of_shards.for_each(|it| _ = fingerprints.extend(&it));
     Ok(Merged {
         plan,

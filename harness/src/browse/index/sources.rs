@@ -158,8 +158,13 @@ impl Search<'_> {
                 true => (stamp(plan.as_ref()), file("runs.jsonl").map_or(0, |log| log.len())),
                 false => (format!("{}, {}", stamp(run.as_ref()), stamp(verdict.as_ref())), 0),
             };
+            // A user's own `plan.json` must not hide the runs beside it.
+            let has_own_runs = !is_soak || file("runs.jsonl").is_some();
+            let path = path.clone();
             self.found.push(Source { name, path, is_soak, is_unjudged, is_inside, stamp, length });
-            return;
+            if has_own_runs {
+                return;
+            }
         }
 
         let Ok(entries) = fs::read_dir(&path) else { return };

@@ -149,6 +149,8 @@ fn build_cached(system: &System, places: &Places, watch: Watch) -> Result<(), Sy
     let exclusive = await_users(&output, system.build_limit.0).map_err(cannot)?;
     anstream::eprintln!("building {name} in {} ({reason})", shown(folder));
 
+    // An incremental build reads only what has changed.
+    let earlier_reads = stamp.reads();
     stamp.invalidate().map_err(cannot)?;
     // Delete the old output, because a build may expect it to be missing. Never delete files
     // outside the cache.
@@ -157,11 +159,11 @@ fn build_cached(system: &System, places: &Places, watch: Watch) -> Result<(), Sy
         output.exists().then(|| remove(output.as_path())).transpose().map_err(cannot)?;
     }
 
-    let reads = run_observed(system, places, &argv, &output, watch)?;
+    let (reads, is_outdated) = run_observed(system, places, &argv, &output, watch)?;
     drop(exclusive);
     mark_in_use(&output, true);
     match output.exists() {
-        true => reads.map_or(Ok(()), |it| stamp.record(&it)).map_err(cannot),
+        true => stamp.record(&(&reads | &earlier_reads), is_outdated).map_err(cannot),
         false => Err(SystemError::Command {
             role: "build",
             system: system.name.clone(),
@@ -171,21 +173,21 @@ fn build_cached(system: &System, places: &Places, watch: Watch) -> Result<(), Sy
     }
 }
 
-/// Runs the build of a cached output, and returns what it has read. `None` if the output may be stale
-/// already, because one of the files that the build has listed was edited meanwhile.
+/// Runs the build of a cached output, and returns what it has read, and whether one of those files was
+/// edited meanwhile.
 fn run_observed(
     system: &System,
     places: &Places,
     argv: &[String],
     output: &Path,
     watch: Watch,
-) -> Result<Option<Reads>, SystemError> {
+) -> Result<(Reads, bool), SystemError> {
     let depfile = record_of(output, stamp::DEPFILE);
     let _ = fs::remove_file(&depfile);
     // The files of a built-in system never change.
-    let project = fill("{system_dir}", places).ok().map(PathBuf::from);
-    let project = project.filter(|it| !it.starts_with(cache::root()));
-    let watcher = project.map(|it| Watcher::start(&it)).transpose().unwrap_or_else(|error| {
+    let system_dir = PathBuf::from(fill("{system_dir}", places).unwrap_or_default());
+    let project = Some(&system_dir).filter(|it| it.is_dir() && !it.starts_with(cache::root()));
+    let watcher = project.map(|it| Watcher::start(it)).transpose().unwrap_or_else(|error| {
         anstream::eprintln!(
             "note: inotify failed, so only `build_inputs` renew this build: {error}"
         );
@@ -198,12 +200,17 @@ fn run_observed(
 
     let listed = reads::listed(&depfile, directory_of(output));
     let is_edited = |file: PathBuf| {
-        file.metadata().and_then(|it| it.modified()).is_ok_and(|it| (began..ended).contains(&it))
+        let is_generated = seen.written.contains(&file) || file.starts_with(cache::root());
+        let modified = file.metadata().and_then(|it| it.modified());
+        !is_generated && modified.is_ok_and(|it| (began..ended).contains(&it))
     };
-    let is_stale = listed.iter().flat_map(|it| reads::files(it)).any(is_edited);
-    let seen =
-        seen.into_iter().filter(|it| !it.starts_with(output) && !it.starts_with(cache::root()));
-    Ok((!is_stale).then(|| seen.chain(listed).collect()))
+    let is_outdated =
+        seen.is_outdated || listed.iter().flat_map(|it| reads::files(it)).any(is_edited);
+
+    let real_output = output.canonicalize().unwrap_or(output.to_owned());
+    let is_input = |it: &PathBuf| !it.canonicalize().is_ok_and(|it| it.starts_with(&real_output));
+    let relative = |it: PathBuf| it.strip_prefix(&system_dir).map_or(it.clone(), Path::to_owned);
+    Ok((seen.reads.into_iter().filter(is_input).chain(listed).map(relative).collect(), is_outdated))
 }
 
 fn directory_of(output: &Path) -> &Path {

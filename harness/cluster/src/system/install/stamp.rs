@@ -19,6 +19,20 @@ use crate::system::{Places, System, SystemError, cache, fill};
 /// The kind of record in which a build lists its inputs.
 pub(super) const DEPFILE: &str = "depfile";
 
+/// The variables that commonly change what a compiler produces.
+const COMPILER_VARIABLES: [&str; 10] = [
+    "CC",
+    "CFLAGS",
+    "CGO_ENABLED",
+    "CPPFLAGS",
+    "CXX",
+    "CXXFLAGS",
+    "GOEXPERIMENT",
+    "GOFLAGS",
+    "LDFLAGS",
+    "RUSTFLAGS",
+];
+
 /// The state of a build's inputs.
 pub(crate) struct Stamp<'a> {
     system: &'a System,
@@ -41,8 +55,7 @@ impl<'a> Stamp<'a> {
         output: &'a Path,
     ) -> Result<Stamp<'a>, SystemError> {
         let path = record_of(output, "inputs");
-        let own = [output, &cache::root()];
-        let mut seen = own.iter().filter_map(|it| it.canonicalize().ok()).collect();
+        let mut seen = own_paths(output);
         let mut hasher = blake3::Hasher::new();
         for pattern in places.fill_all(&system.build_inputs)? {
             let failed = |why: &dyn std::fmt::Display| {
@@ -96,7 +109,7 @@ impl<'a> Stamp<'a> {
     /// a stamp.
     pub(crate) fn adopt(&self) {
         if !self.path.exists() {
-            let _ = self.record(&Reads::new());
+            let _ = self.record(&Reads::new(), false);
         }
     }
 
@@ -105,8 +118,15 @@ impl<'a> Stamp<'a> {
         fs::write(&self.path, "")
     }
 
-    pub(super) fn record(&self, reads: &Reads) -> io::Result<()> {
-        results::write_atomically(&self.path, &self.text(reads)).map_err(io::Error::other)
+    /// The files that the last build has read.
+    pub(super) fn reads(&self) -> Reads {
+        reads_in(&fs::read(&self.path).unwrap_or_default())
+    }
+
+    /// `is_outdated` says that an input changed during the build. The stamp then matches no digest.
+    pub(super) fn record(&self, reads: &Reads, is_outdated: bool) -> io::Result<()> {
+        let text = [if is_outdated { &b"outdated "[..] } else { &[] }, &self.text(reads)].concat();
+        results::write_atomically(&self.path, &text).map_err(io::Error::other)
     }
 
     /// The stamp's content. Its digest covers `build_inputs`, the version, the build command, the files
@@ -124,9 +144,20 @@ impl<'a> Stamp<'a> {
                 hasher.update(file_digest(&path).unwrap_or_default().as_bytes());
             }
         }
-        for path in reads.iter().flat_map(|it| reads::files(it)).filter(|it| it.is_file()) {
-            hasher.update(path.as_os_str().as_bytes()).update(&[0]);
-            hasher.update(file_digest(&path).unwrap_or_default().as_bytes());
+        let system_dir = PathBuf::from(fill("{system_dir}", self.places).unwrap_or_default());
+        let mut seen = own_paths(self.output);
+        for read in reads.iter().map(|it| system_dir.join(it)) {
+            // A file that is gone or unreadable changes the digest too.
+            reads::files(&read).iter().for_each(|it| _ = hash(it, &mut hasher, &mut seen));
+            for directory in reads::subdirectories(&read) {
+                hasher.update(directory.file_name().unwrap_or_default().as_bytes()).update(&[0]);
+            }
+        }
+        // The releases of the built-in systems keep their flags until `--rebuild`.
+        if !system_dir.starts_with(cache::root()) {
+            for name in COMPILER_VARIABLES {
+                hasher.update(std::env::var_os(name).unwrap_or_default().as_bytes()).update(&[0]);
+            }
         }
 
         // The user, or a whitewater with another cache, may replace an output in the project.
@@ -147,6 +178,11 @@ impl<'a> Stamp<'a> {
         let named = words.chain([part]).filter(|it| it.starts_with("{system_dir}"));
         named.filter_map(|it| fill(it, self.places).ok()).map(PathBuf::from)
     }
+}
+
+/// The paths that are no inputs, although a directory of inputs may contain them.
+fn own_paths(output: &Path) -> BTreeSet<PathBuf> {
+    [output, &cache::root()].iter().filter_map(|it| it.canonicalize().ok()).collect()
 }
 
 fn reads_in(stamp: &[u8]) -> Reads {

@@ -189,6 +189,18 @@ impl Places {
         out
     }
 
+    /// Refuses a misspelt placeholder in a text whose other braces stay literal. A plain word, such as
+    /// `{ID}`, may be the server's own.
+    fn refuse_typos(&self, text: &str) -> Result<(), SystemError> {
+        let known = self.values.keys().map(String::as_str).filter(|it| it.contains(['_', '.']));
+        for (at, _) in text.match_indices('{').filter(|(at, _)| !text[..*at].ends_with('$')) {
+            let name = text[at + 1..].split_once('}').map_or("", |(name, _)| name);
+            let checked = results::spelling::refuse_typo("placeholder", name, known.clone());
+            checked.map_err(|why| SystemError::Malformed(format!("`env`: {why}")))?;
+        }
+        Ok(())
+    }
+
     /// Expands the placeholders in each word of a command.
     ///
     /// # Errors
@@ -257,6 +269,8 @@ impl System {
         {
             places.fill_all(command)?;
         }
+        let roles = self.roles.0.iter().flat_map(|(_, role)| role.env.values());
+        self.env.values().chain(roles).try_for_each(|it| places.refuse_typos(it))?;
         places.fill_all(&self.outside_paths)?;
         self.stop_signal(&places)?;
         for spec in self.node_specs() {

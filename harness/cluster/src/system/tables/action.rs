@@ -147,7 +147,8 @@ impl Action {
 
     fn mistake(&self, system: &System) -> Option<String> {
         if let Some(since) = &self.since {
-            if !since.trim_prefix('v').starts_with(|it: char| it.is_ascii_digit()) {
+            let release = since.trim_prefix('v').split(['-', '+']).next().unwrap_or_default();
+            if release.split('.').any(|it| it.parse::<u64>().is_err()) {
                 return Some(format!(
                     "has `since = {since:?}`: expected a version such as \"3.7\""
                 ));
@@ -201,7 +202,7 @@ impl Step {
             .any(|it| it.contains("{data_dir}") || it.contains("{node_dir}"));
         Some(match self.http.as_deref().map(Request::parse) {
             _ if self.run.is_empty() == self.http.is_none() => "needs either `run` or `http`",
-            Some(None) => "needs `http` as `METHOD /PATH BODY`",
+            Some(None) => "needs `http` as `METHOD /PATH BODY`, with a standard method",
             Some(Some(request)) if request.port.is_none() && !has_port => {
                 "needs `ports.client`, or `:PORT/PATH`"
             }

@@ -65,6 +65,10 @@ pub struct Request<'a> {
 }
 
 impl Request<'_> {
+    /// The methods that the client can send.
+    pub const METHODS: [&'static str; 7] =
+        ["GET", "HEAD", "PUT", "POST", "PATCH", "DELETE", "OPTIONS"];
+
     pub fn parse(line: &str) -> Option<Request<'_>> {
         let (method, rest) = line.split_once(' ')?;
         let rest = rest.trim_start();
@@ -75,7 +79,7 @@ impl Request<'_> {
             port => Some(port.strip_prefix(':')?.parse().ok()?),
         };
 
-        let is_method = ["GET", "HEAD", "PUT", "POST", "PATCH", "DELETE"].contains(&method);
+        let is_method = Request::METHODS.contains(&method);
         is_method.then(|| Request {
             method,
             is_for_peer: server.starts_with('{'),

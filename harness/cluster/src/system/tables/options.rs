@@ -71,12 +71,12 @@ impl Options {
         Ok(())
     }
 
-    /// Refuses a misspelling of a value that an option lists. A server may take others too.
+    /// Refuses a misspelling of a value that an option lists.
     pub(crate) fn refuse_typos(&self, given: &Values) -> Result<(), String> {
-        for (name, option) in &self.0 {
-            let Some(value) = given.get(name).and_then(Json::as_str) else { continue };
-            let listed = option.draw.iter().chain([&option.default]).filter_map(Json::as_str);
-            spelling::refuse_typo(&format!("value of `{name}`"), value, listed)?;
+        for (name, value) in given {
+            let listed =
+                self.0.get(name).into_iter().flat_map(|it| it.draw.iter().chain([&it.default]));
+            refuse_typo(name, value, listed)?;
         }
         Ok(())
     }
@@ -147,6 +147,23 @@ impl Options {
             values.get(name).is_some_and(|value| *value != option.default && value != DEFAULT)
         })
     }
+}
+
+/// A server may take further values, and a prefix makes another word, as in `sync`, `fsync` and `async`.
+pub(super) fn refuse_typo<'a>(
+    option: &str,
+    value: &Json,
+    known: impl IntoIterator<Item = &'a Json>,
+) -> Result<(), String> {
+    let Some(value) = value.as_str() else { return Ok(()) };
+    let is_other_word = |it: &str| {
+        let (short, long) = if it.len() < value.len() { (it, value) } else { (value, it) };
+        // A doubled first letter is no prefix.
+        long.strip_suffix(short)
+            .is_some_and(|prefix| !prefix.is_empty() && !short.starts_with(prefix))
+    };
+    let known = known.into_iter().filter_map(Json::as_str).filter(|it| !is_other_word(it));
+    spelling::refuse_typo(&format!("value of `{option}`"), value, known)
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use results::scenario::NODES_MAX;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::system::options::Values;
+use crate::system::options::{self, Values};
 use crate::system::{Options, System};
 
 /// The bounds of `confirmations` and `block_interval`.
@@ -113,20 +113,28 @@ impl System {
             return Err("`promises.power_loss` needs `model.durable`".into());
         }
 
-        let promises = &self.promises;
-        for (key, promise) in [
-            ("power_loss", &promises.power_loss),
-            ("partial_partitions", &promises.partial_partitions),
-            ("disk_errors", &promises.disk_errors),
-            ("disk_stalls", &promises.disk_stalls),
-            ("replies", &promises.replies),
-            ("admin_requests", &promises.admin_requests),
-            ("pauses", &promises.pauses),
-        ] {
-            if let Some(Conditional::With(values)) = promise {
-                let options = Options::of(self, None);
-                let checked = options.check(values).and_then(|()| options.refuse_typos(values));
-                checked.map_err(|why| format!("`promises.{key}`: {why}"))?;
+        let options = Options::of(self, None);
+        for (key, values) in self.promises.conditions() {
+            let checked = options.check(values).and_then(|()| options.refuse_typos(values));
+            checked.map_err(|why| format!("`promises.{key}`: {why}"))?;
+        }
+        Ok(())
+    }
+
+    /// Refuses a misspelling of a value with which a promise holds. It would switch that promise off.
+    ///
+    /// # Errors
+    /// The message quotes both values.
+    pub fn check_promised_options(&self, given: &Values) -> Result<(), String> {
+        for (name, value) in given {
+            let promised = self.promises.conditions().filter_map(|(_, values)| values.get(name));
+            let mut listed = self
+                .options
+                .get(name)
+                .into_iter()
+                .flat_map(|it| it.draw.iter().chain([&it.default]));
+            if !listed.any(|it| it == value) {
+                options::refuse_typo(name, value, promised)?;
             }
         }
         Ok(())
@@ -157,6 +165,23 @@ impl System {
 }
 
 impl Promises {
+    /// The promises that depend on options, by key.
+    fn conditions(&self) -> impl Iterator<Item = (&'static str, &Values)> {
+        let all = [
+            ("power_loss", &self.power_loss),
+            ("partial_partitions", &self.partial_partitions),
+            ("disk_errors", &self.disk_errors),
+            ("disk_stalls", &self.disk_stalls),
+            ("replies", &self.replies),
+            ("admin_requests", &self.admin_requests),
+            ("pauses", &self.pauses),
+        ];
+        all.into_iter().filter_map(|(key, promise)| match promise {
+            Some(Conditional::With(values)) => Some((key, values)),
+            _ => None,
+        })
+    }
+
     /// The finality rule, if one is declared.
     pub fn confirmation(&self) -> Option<Confirmation> {
         Some(Confirmation::new(self.confirmations?, self.block_interval?.0))

@@ -122,16 +122,6 @@ impl Survey {
                 shown(directory),
                 Vec::from_iter(missing).join(" and ")
             );
-            if let Some(name) =
-                Secrets::inherited_variables(&manifest).find(|it| !has_logged(&run, &manifest, it))
-            {
-                bail!(
-                    "the secrets of {} cannot be masked: an earlier version made it, and no log confirms \
-                     the present value of {}; make the run again",
-                    shown(directory),
-                    name.escape_debug()
-                );
-            }
         }
 
         self.secrets.extend(Secrets::in_sources_of(&run, &manifest));
@@ -172,14 +162,6 @@ impl Survey {
         }
         Ok(true)
     }
-}
-
-/// Whether a node has logged the present value of a variable. In a run without fingerprints, nothing
-/// else shows that the value has not changed.
-fn has_logged(run: &RunDir, manifest: &Manifest, variable: &str) -> bool {
-    let mask = Secrets::of_variables([variable]).mask();
-    let mut logs = manifest.nodes.iter().flat_map(|node| std::fs::read(run.node_log(node)));
-    logs.any(|log| !mask.find(&log).is_empty())
 }
 
 /// Only its system file shows that an option with a harmless name is used as a password.

@@ -341,3 +341,19 @@ fn each_misspelt_key_or_name_is_refused_by_an_error_that_quotes_it() {
     }
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 }
+
+#[test]
+fn a_typo_in_a_text_that_is_otherwise_free_is_refused() {
+    let path = PathBuf::from(sample_system());
+    let text = std::fs::read_to_string(&path).unwrap();
+    let document = Document { kind: Kind::System, path, table: Table::new() };
+    let with = |keys: &str| validate(&document, &format!("{keys}\n{text}").parse().unwrap());
+
+    assert_eq!(with("env.A = '{data_dir} {ID} ${data_dirs} {options.sync}'"), Ok(()));
+    assert!(with("env.A = '{options.snyc}'").unwrap_err().contains("`options.snyc`"));
+    assert!(with("action.b = { summary = 'b', since = '1.1O' }").unwrap_err().contains("1.1O"));
+    assert!(with("ports.pere = 1").unwrap_err().contains("`peer`"));
+    assert!(with("defaults.options.sync = 'Always'").unwrap_err().contains("`always`"));
+    assert_eq!(with("defaults.options.sync = 'sometimes'"), Ok(()));
+    assert!(with("impossible_cases.split-vot = 'why'").unwrap_err().contains("`split-vote`"));
+}

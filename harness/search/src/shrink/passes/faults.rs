@@ -169,7 +169,7 @@ pub fn remove_links(shrinker: &Shrinker<'_>, mut best: Settings) -> Settings {
             let mut fault = best.fault.clone();
             fault[at].params.insert("links".into(), links.into());
             // These parameters describe the original partition, not the subset of its links.
-            for description in ["sides", "bridge", "blocked", "ring", "zones", "spared"] {
+            for description in nemesis::LINK_DESCRIPTIONS {
                 fault[at].params.remove(description);
             }
             fault[at].targets = senders(links);

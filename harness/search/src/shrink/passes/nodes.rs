@@ -89,6 +89,11 @@ fn resized(scenario: &Settings, nodes: u32) -> Settings {
         link.is_some_and(|link| remains(link.from.as_str()) && remains(link.to.as_str()))
     };
 
+    let widen = |when: &mut results::script::EventTrigger| {
+        when.node = when.node.take().filter(|id| remains(id.as_str()));
+        when.link = when.link.take().filter(|link| link_remains(link));
+    };
+
     let mut fault = scenario.fault.clone();
     for fault in &mut fault {
         fault.targets.retain(|id| remains(id.as_str()));
@@ -109,10 +114,7 @@ fn resized(scenario: &Settings, nodes: u32) -> Settings {
             }
         }
 
-        if let Some(when) = &mut fault.when {
-            when.node = when.node.take().filter(|id| remains(id.as_str()));
-            when.link = when.link.take().filter(|link| link_remains(link));
-        }
+        fault.when.iter_mut().for_each(widen);
     }
 
     fault.retain(|fault| {
@@ -127,6 +129,7 @@ fn resized(scenario: &Settings, nodes: u32) -> Settings {
     let mut op = scenario.op.clone();
     for op in &mut op {
         op.node = op.node.take().filter(|id| remains(id.as_str()));
+        op.when.iter_mut().for_each(widen);
         op.leader = op.leader.take().filter(|id| remains(id.as_str()));
         if op.value["node"].as_str().is_some_and(|id| !remains(id)) {
             op.value["node"] = all[0].as_str().into();

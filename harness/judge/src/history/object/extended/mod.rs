@@ -63,27 +63,54 @@ impl Extended<'_> {
         let is_wrapped = |value: &Value| wrapper::has_parts(value) && !bare.contains(value);
         let is_foreign = |value: &Value| is_wrapped(value) && !wrapper.is_like_a_result(value);
 
-        // The expected value of a cas lacks the metadata, and reads may have other metadata than
-        // updates. Then only the bare values can be compared.
-        if self.operations.iter().any(is_cas) || self.observed().any(is_foreign) {
+        let by_arguments = |operations: &[Operation]| {
             let unwrap = |value: &Value| match is_wrapped(value) {
                 true => wrapper.argument_in(value),
                 false => Some(value.clone()),
             };
-            let Translation { operations, is_complete } = Translation::of(self.operations, &unwrap);
+            let Translation { operations, is_complete } = Translation::of(operations, &unwrap);
             let checked = Checked { drops_versions: true, ..self.rules.check(operations, None)? };
-            return Ok(if is_complete { checked } else { self.doubted(checked) });
+            Ok::<_, String>(if is_complete { checked } else { self.doubted(checked) })
+        };
+
+        if self.compares_versions(wrapper, &bare) {
+            return Ok(self.doubted(by_arguments(&without_comparisons(self.operations))?));
+        }
+        // The expected value of a cas lacks the metadata, and reads may have other metadata than
+        // updates, or none. Then only the bare values can be compared.
+        let reads_are_bare = self.observed().next().is_some() && !self.observed().any(is_wrapped);
+        if self.operations.iter().any(is_cas) || self.observed().any(is_foreign) || reads_are_bare {
+            return by_arguments(self.operations);
         }
 
-        // Reads may also return the bare values.
-        self.check(Attribution::of(self.operations, Stored::Wrapped(wrapper), self.rules))?.or_else(
-            || {
-                Ok(Checked {
-                    drops_versions: true,
-                    ..self.rules.check(self.operations.to_vec(), None)?
-                })
-            },
-        )
+        // Metadata such as the replying node or a time may differ between the replies for one value.
+        let attribution = Attribution::of(self.operations, Stored::Wrapped(wrapper), self.rules);
+        let stored =
+            HashSet::<&Value>::from_iter(attribution.operations.iter().map(|it| &it.input));
+        let mut observed = attribution.operations.iter().filter_map(observation);
+        if observed.any(|it| is_wrapped(it) && !stored.contains(it)) {
+            return Ok(self.doubted(by_arguments(self.operations)?));
+        }
+
+        // Some reads may also return the bare values.
+        self.check(attribution)?.or_else(|| {
+            Ok(Checked {
+                drops_versions: true,
+                ..self.rules.check(self.operations.to_vec(), None)?
+            })
+        })
+    }
+
+    /// Whether some cas expects no value that was written, but one from the metadata of a result.
+    fn compares_versions(&self, wrapper: &Wrapper, bare: &HashSet<Value>) -> bool {
+        let all = self.operations.iter().filter(|it| is_cas(it));
+        let expected = all.filter_map(|it| it.input.as_list()?.first());
+        let unwritten = HashSet::<&Value>::from_iter(expected.filter(|it| !bare.contains(it)));
+        let mut results = self.operations.iter().filter_map(result);
+        results.any(|it| {
+            wrapper.is_like_a_result(it)
+                && wrapper::wraps(it, &|part| !wrapper::has_parts(part) && unwritten.contains(part))
+        })
     }
 
     /// Checks a history whose results are either the stored values or unrelated data.
@@ -193,6 +220,18 @@ fn with_plain_cas_results(mut operations: Vec<Operation>) -> Result<Vec<Operatio
         cas.outcome = Outcome::Ok(Value::Null);
     }
     Ok(operations)
+}
+
+/// Turns each cas into a write.
+fn without_comparisons(operations: &[Operation]) -> Vec<Operation> {
+    let mut operations = operations.to_vec();
+    for cas in operations.iter_mut().filter(|it| is_cas(it)) {
+        (cas.input, cas.f) = (new_value(cas, &cas.input).clone(), "write".into());
+        if let Outcome::Failed(why) = &mut cas.outcome {
+            *why = None;
+        }
+    }
+    operations
 }
 
 fn is_cas(operation: &Operation) -> bool {

@@ -227,3 +227,30 @@ fn wrapped_reads_are_no_violation_in_any_model() {
         }
     }
 }
+
+#[test]
+fn forms_that_are_not_understood_are_no_violation_and_a_bare_stale_read_is() {
+    const FIRST: [&str; 4] = ["write", "10", "ok", "{:value 10 :version 1}"];
+    let judged = |steps: &[[&str; 4]]| {
+        let mut server = Server::new(["V"; 2], false);
+        steps
+            .iter()
+            .for_each(|[f, argument, kind, result]| server.record(f, argument, kind, result));
+        server.verdict(false)
+    };
+    let read = |result| ["read", "nil", "ok", result];
+
+    for steps in [
+        [FIRST, ["cas", "[1 20]", "ok", "{:value 20 :version 2}"]],
+        [["write", "10", "ok", "{:value 10 :node :n1}"], read("{:value 10 :node :n2}")],
+        [read("{:version 0}"), FIRST],
+        [["write", "{:a 2}", "info", "{:a 2}"], read("{:a 2 :rev 2}")],
+        [["write", "20", "info", "20"], read(r#"{:value "20" :version 2}"#)],
+    ] {
+        assert_eq!(judged(&steps), Some(Unknown), "{steps:?}");
+    }
+    let second = ["write", "20", "ok", "{:value 20 :version 2}"];
+    for wrong in ["10", "{:value 99 :version 3}"] {
+        assert_eq!(judged(&[FIRST, second, read(wrong)]), Some(Violation), "{wrong}");
+    }
+}
