@@ -196,6 +196,14 @@ fn saved_scenarios_still_run() {
     };
     // Two of its scripted faults are skipped, which its random faults excuse.
     run("scenarios/scripted.toml", VALID);
+
+    // A scenario may not name the removed heuristics, as the upgrade notes say.
+    let refused = scene.whitewater("run scenarios/branched.toml").expect(results::exit_code::USAGE);
+    assert!(refused.words().contains("no heuristic called `feedback`"), "{refused}");
+    let text = read(&scene.path("scenarios/branched.toml"));
+    let removed = ["feedback", "strikes", "states", "logs", "messages", "crash-points"];
+    let without = |text: String, name| text.replace(&format!("no-{name}"), "no-aim");
+    scene.file("scenarios/branched.toml", removed.into_iter().fold(text, without));
     run("scenarios/branched.toml --seed 2", VALID);
     let scenario = &read_json(&scene.path("out/latest/run.json"))["scenario"];
     assert_eq!(scenario["options"]["@branch"][0]["seed"], 7, "{scenario}");

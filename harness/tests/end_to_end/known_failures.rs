@@ -199,7 +199,7 @@ fn each_command_refuses_a_misspelt_check_and_a_removed_heuristic() {
         "reproduce history.jsonl",
         "soak --runs 1",
         "run --regressions tests",
-        "conform raft",
+        "conform --raft raft",
     ];
     for command in commands {
         let done = scene.whitewater(&format!("{command} --known known.toml"));

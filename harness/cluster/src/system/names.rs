@@ -25,7 +25,7 @@ const CLIENT_FEATURES: [&str; 9] = [
 ];
 
 /// A custom workload may send further requests.
-const HTTP_REQUESTS: [&str; 5] = ["read", "write", "cas", "setup", "local_read"];
+const HTTP_REQUESTS: [&str; 6] = ["read", "write", "cas", "setup", "local_read", "local-read"];
 
 const MANUAL: &str = "docs/reference/system-files.md";
 
@@ -60,8 +60,13 @@ impl System {
 
 fn validate_http(Http(exchanges): &Http) -> Result<(), String> {
     for (request, exchange) in exchanges {
-        let absent = HTTP_REQUESTS.into_iter().filter(|it| !exchanges.contains_key(*it));
-        refuse_typo("request in `client.http`", request, absent.chain(["local-read"]))?;
+        // A request that the table has is not the one that was meant.
+        let is_open = |it: &&str| it == request || !exchanges.contains_key(*it);
+        refuse_typo(
+            "request in `client.http`",
+            request,
+            HTTP_REQUESTS.into_iter().filter(is_open),
+        )?;
         require("HTTP method", &exchange.method, Request::METHODS, MANUAL)?;
     }
     Ok(())

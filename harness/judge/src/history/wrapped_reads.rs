@@ -63,7 +63,7 @@ fn first_wrapped(
                     if written.contains(&value) {
                         return None;
                     }
-                    if first.is_none() && may_hold(&value, &written, returned) {
+                    if first.is_none() && may_hold(&value, &written) {
                         first = Some((event.line, value));
                     }
                 }
@@ -76,13 +76,13 @@ fn first_wrapped(
 
 /// Whether a result may stand for a written value: it contains one, or adds fields to one, or is a
 /// structure although all of them are plain.
-fn may_hold(result: &Value, written: &HashSet<Value>, returned: Returned) -> bool {
+fn may_hold(result: &Value, written: &HashSet<Value>) -> bool {
     let is_other_form = || {
         written.iter().any(|it| wrapper::extends(result, it))
             || !written.is_empty() && !written.iter().any(wrapper::has_parts)
     };
     wrapper::wraps(result, &|it| written.contains(it))
-        || returned == Returned::Value && wrapper::has_parts(result) && is_other_form()
+        || wrapper::has_parts(result) && is_other_form()
 }
 
 fn is_read(f: &str) -> bool {

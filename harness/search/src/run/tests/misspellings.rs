@@ -299,7 +299,11 @@ fn documents() -> Vec<Document> {
             Err(why) => {
                 let must_work =
                     COMPLETE.iter().any(|it| document.path.starts_with(repository().join(it)));
-                assert!(!must_work, "{}: {why}", document.path.display());
+                assert!(
+                    !must_work && !why.contains("did you mean"),
+                    "{}: {why}",
+                    document.path.display()
+                );
             }
         }
     }

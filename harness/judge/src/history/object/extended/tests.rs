@@ -218,10 +218,12 @@ fn wrapped_reads_are_no_violation_in_any_model() {
         ("rw-register", "txn", "[[:w :k 7]]", ["txn", "[[:r :k nil]]"], "[[:r :k X]]"),
         ("list-append", "txn", "[[:append :k 7]]", ["txn", "[[:r :k nil]]"], "[[:r :k [X]]]"),
     ] {
-        for (value, expected) in [(7, Unknown), (8, Violation)] {
+        for (value, expected) in
+            [(printed(UNDERSTOOD[2], (7, 1)), Unknown), ("8".to_owned(), Violation)]
+        {
             let mut server = Server::new([UNDERSTOOD[2]; 2], false);
             server.record(update, argument, "info", argument);
-            let result = result.replace('X', &printed(UNDERSTOOD[2], (value, 1)));
+            let result = result.replace('X', &value);
             server.record(read[0], read[1], "ok", &result);
             assert_eq!(verdict(&server.history, model, false), Some(expected), "{model}");
         }
