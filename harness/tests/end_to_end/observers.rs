@@ -133,7 +133,7 @@ fn a_failed_observer_makes_the_run_unknown() {
 fn a_wrong_observer_is_refused_with_its_cause() {
     let scene = Scene::new("observers");
     for (observers, why) in [
-        (LEADER.replace("'leader'", "'Leader'"), "unknown event `Leader`"),
+        (LEADER.replace("'leader'", "'Leader'"), "no event called `Leader`"),
         (LEADER.replace("?<term>", ""), "must capture the term"),
         (LEADER.replace("+)", "+"), "invalid regular expression"),
         (LEADER.replace("'leader'", "'vote'"), "needs `cand`"),
