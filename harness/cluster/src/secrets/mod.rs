@@ -120,9 +120,7 @@ impl Secrets {
         };
         let unconfirmed =
             Secrets::inherited_variables(manifest).filter(|it| !is_unset(it) && !is_logged(it));
-        all.extend(
-            unconfirmed.map(|it| format!("the earlier value of {it}, which may have changed")),
-        );
+        all.extend(unconfirmed.map(|it| format!("the value of {it} at the time")));
 
         if let Some(inputs) = &manifest.internal.inputs {
             let files = files::of(&manifest.scenario, Some(inputs), Some(run));

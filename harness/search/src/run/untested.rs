@@ -85,9 +85,8 @@ impl Prepared {
                 "`date`, which applies only to unmodified binaries in lockstep",
             ),
         ];
-        all.into_iter()
-            .filter_map(|(is_ignored, what)| is_ignored.then(|| what.to_owned()))
-            .collect()
+        let ignored = all.into_iter().filter(|(is_ignored, _)| *is_ignored);
+        ignored.map(|(_, what)| what.to_owned()).collect()
     }
 
     /// The user's variables that may select code, and that the nodes do not get.
