@@ -114,7 +114,7 @@ fn mistakes_are_configuration_errors() {
     refuses("", "--faults process-pause", "needs `[processes]`");
     let side = "processes.side.command = [\"sleep\", \"1000\"]";
     refuses(side, "--faults process-kill", "`--no-trace`");
-    for (kind, says) in [("process-kill", "only main, side"), ("kill-one", "needs the fault")] {
+    for (kind, says) in [("process-kill", "only main, side"), ("kill-one", "called `process`")] {
         let fault = format!("{{ kind = {kind:?}, params.process = \"sied\" }}");
         refuses(side, &format!("{} --no-trace", script(&scene, &[&fault])), says);
     }
