@@ -22,8 +22,9 @@ OTHER_FORMATS = [
     # Workload files.
     r"docs/examples/tickets/tickets\.toml",
     r"node/adapters/btcd/blocks\.toml",
-    # The forks that soaks of 0.1 stored.
+    # The forks that soaks of 0.1 stored, and a scenario with removed heuristics.
     r"harness/tests/fixtures/released/soaks/guided/branches/[^/]*\.toml",
+    r"harness/tests/fixtures/released/scenarios/branched\.toml",
     # Lists of bugs, and of their causes.
     r"harness/tests/fixtures/released/score/bugs\.toml",
     r"results/bugs/(nights/)?[^/]*\.toml",
