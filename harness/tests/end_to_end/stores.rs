@@ -144,9 +144,9 @@ fn archives_that_cannot_be_judged_say_why() {
         ("pictures.zip", USAGE, "nothing to judge in pictures.zip"),
         ("run.zip", USAGE, "run.zip/r: a run directory"),
         ("mac.zip", VALID, "1 judged: 1 valid"),
-        (".", USAGE, "./cut.zip: cannot unpack"),
-        (".", USAGE, "./run.zip/r (a run in an archive, to be unpacked first)"),
-        (". --verbose", USAGE, "./mac.zip/a.edn (a copy)"),
+        (".", VALID, "./cut.zip (an archive that cannot be unpacked)"),
+        (".", VALID, "./run.zip/r (a run in an archive, to be unpacked first)"),
+        (". --verbose", VALID, "./mac.zip/a.edn (a copy)"),
         // A refused archive does not stop the others from being judged.
         ("cut.zip mac.zip", USAGE, "1 judged: 1 valid"),
     ] {
