@@ -2,6 +2,9 @@
 //!
 //! [`Check::evidence`] may be any JSON. [`Evidence::of`] reads the fields that built-in checks
 //! write, and [`Check::add_evidence`] updates individual fields.
+//!
+//! [`Check::evidence`]: crate::Check::evidence
+//! [`Check::add_evidence`]: crate::Check::add_evidence
 
 pub(crate) mod fields;
 mod findings;
