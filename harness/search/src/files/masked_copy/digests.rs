@@ -1,7 +1,7 @@
 //! Finds the digests with which the reader of a copy could test a guess at a secret.
 //!
-//! Whoever has a masked file and the digest of its original can try passwords until both agree. So
-//! the copy masks these digests too, and a replay takes the files from its checkout.
+//! A masked file and the digest of its original allow an offline dictionary attack. So the copy
+//! masks these digests too, and a replay takes the files from its checkout.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -19,7 +19,7 @@ use crate::run::inputs;
 use crate::soak::plan::{Cell, Plan};
 use crate::soak::schedule::guides::file_of;
 
-/// A larger file is no configuration file, and nobody can guess the rest of it.
+/// A larger file is taken to be data, with too much entropy for a dictionary attack.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 /// The lengths of the digests in the names of the cache's folders.
 const FOLDER_DIGITS: [usize; 2] = [16, 32];
