@@ -160,7 +160,7 @@ impl Discovery {
         if location.is_run(path) {
             match location {
                 Location::Disk => match RunDir::open(path) {
-                    Ok(run) => self.subjects.push(Subject::Run(run)),
+                    Ok(run) => self.run(run),
                     Err(error) => self.errors.push(error.to_string()),
                 },
                 // The archives among saved runs are copies for an upload.
@@ -214,6 +214,14 @@ impl Discovery {
                 self.entry(&path, entry, root);
             }
         }
+    }
+
+    /// A run is one subject, so a history that its user has put into it is only named.
+    fn run(&mut self, run: RunDir) {
+        for path in content::histories_added_to(&run, &until_interrupted()) {
+            self.skip(&path, Why::Unexamined("a history in a run, to be checked by itself"));
+        }
+        self.subjects.push(Subject::Run(run));
     }
 
     fn entry(&mut self, path: &Path, entry: Entry<'_>, root: &Path) {

@@ -268,3 +268,36 @@ fn logs_beside_a_run_are_found_once() {
     let names = Vec::from_iter(logs.files.iter().map(|it| it.name()));
     assert_eq!(names, [root.path().join("tests/output")]);
 }
+
+#[test]
+fn a_history_in_a_run_is_named() {
+    let root = tempfile::tempdir().unwrap();
+    let history = &*FORMATS[0].replace('X', "2");
+    std::fs::create_dir(root.path().join("notes")).unwrap();
+    for (name, content) in [
+        ("run.json", r#"{"format":1,"scenario":{}}"#),
+        ("history.jsonl", history),
+        ("notes/mine", history),
+    ] {
+        std::fs::write(root.path().join(name), content).unwrap();
+    }
+
+    let note = discover(root.path()).note(false).unwrap();
+    assert!(note.contains("notes/mine (a history in a run") && !note.contains("jsonl"), "{note}");
+}
+
+#[test]
+fn a_log_in_json_and_a_library_s_resource_are_no_histories() {
+    let root = tempfile::tempdir().unwrap();
+    std::fs::create_dir(root.path().join("server.jar")).unwrap();
+    for (name, content) in [
+        ("a.jsonl", &*FORMATS[0].replace('X', "1")),
+        ("server.log", "{\"process\":12,\"type\":\"info\",\"message\":\"ready\",\"time\":1}\n"),
+        ("server.jar/data_readers.edn", ""),
+    ] {
+        std::fs::write(root.path().join(name), content).unwrap();
+    }
+
+    let expected = (root.path().join("a.jsonl"), Some(Overall::Valid));
+    assert_eq!(verdicts(&discover(root.path())), [expected]);
+}
