@@ -318,6 +318,7 @@ impl HistoryFile<'_> {
         if !found.has_other_results {
             let returned = match found.model {
                 Model::Standard(ModelKind::Set | ModelKind::Log) => Returned::Elements,
+                Model::Standard(ModelKind::KvAppend) => Returned::Appended,
                 _ => Returned::Value,
             };
             judged = wrapped_reads::qualify(judged, self.source, returned, self.watch);

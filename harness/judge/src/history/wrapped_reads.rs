@@ -16,6 +16,9 @@ use super::wrapper;
 use crate::HistoryJudged;
 use crate::watch::Watch;
 
+/// Each separator in a string costs a hash of that string.
+const SEPARATORS_MAX: usize = 16;
+
 /// What a model's reads return.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Returned {
@@ -23,6 +26,8 @@ pub enum Returned {
     Value,
     /// A collection of written values, as from a set.
     Elements,
+    /// The concatenation of written strings.
+    Appended,
 }
 
 /// Downgrades a violation to `unknown` if no read returns a bare value, and some read a wrapped one.
@@ -63,7 +68,9 @@ fn first_wrapped(
                     if written.contains(&value) {
                         return None;
                     }
-                    if first.is_none() && may_hold(&value, &written) {
+                    let is_labelled =
+                        || returned != Returned::Appended && has_label(&value, &written);
+                    if first.is_none() && (may_hold(&value, &written) || is_labelled()) {
                         first = Some((event.line, value));
                     }
                 }
@@ -83,6 +90,19 @@ fn may_hold(result: &Value, written: &HashSet<Value>) -> bool {
     };
     wrapper::wraps(result, &|it| written.contains(it))
         || wrapper::has_parts(result) && is_other_form()
+}
+
+/// Whether a string is a written value with a prefix or a suffix, as in `"b@2"`.
+fn has_label(result: &Value, written: &HashSet<Value>) -> bool {
+    let Value::Text(text) = result else { return false };
+    let is_written = |part: &str| {
+        let is_number = part.parse().is_ok_and(|it| written.contains(&Value::Int(it)));
+        !part.is_empty() && (is_number || written.contains(&part.into()))
+    };
+    let separators = text.match_indices(|it: char| it.is_ascii_punctuation());
+    separators
+        .take(SEPARATORS_MAX)
+        .any(|(at, _)| is_written(&text[..at]) || is_written(&text[at + 1..]))
 }
 
 fn is_read(f: &str) -> bool {

@@ -63,6 +63,21 @@ impl Extended<'_> {
         let is_wrapped = |value: &Value| wrapper::has_parts(value) && !bare.contains(value);
         let is_foreign = |value: &Value| is_wrapped(value) && !wrapper.is_like_a_result(value);
 
+        // Zero in every field is how Go, for one, returns a missing record.
+        let is_set = |part: &Value| {
+            !wrapper::has_parts(part) && ![Value::Null, 0.into(), "".into()].contains(part)
+        };
+        let may_be_absent = |value: &Value| {
+            is_wrapped(value)
+                && !wrapper::wraps(value, &is_set)
+                && wrapper.argument_in(value).is_some_and(|it| !bare.contains(&it))
+        };
+        if self.observed().any(may_be_absent) {
+            let certain = |value: &Value| (!may_be_absent(value)).then(|| value.clone());
+            let operations = &Translation::of(self.operations, &certain).operations;
+            return Ok(self.doubted(Extended { operations, ..*self }.judge_wrapped(wrapper)?));
+        }
+
         let by_arguments = |operations: &[Operation]| {
             let unwrap = |value: &Value| match is_wrapped(value) {
                 true => wrapper.argument_in(value),

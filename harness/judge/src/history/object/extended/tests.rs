@@ -246,6 +246,9 @@ fn forms_that_are_not_understood_are_no_violation_and_a_bare_stale_read_is() {
         [FIRST, ["cas", "[1 20]", "ok", "{:value 20 :version 2}"]],
         [["write", "10", "ok", "{:value 10 :node :n1}"], read("{:value 10 :node :n2}")],
         [read("{:version 0}"), FIRST],
+        [read("{:value 0 :version 0}"), FIRST],
+        [["write", r#""b""#, "info", r#""b""#], read(r#""b@2""#)],
+        [["write", "20", "info", "20"], read(r#""2:20""#)],
         [["write", "{:a 2}", "info", "{:a 2}"], read("{:a 2 :rev 2}")],
         [["write", "20", "info", "20"], read(r#"{:value "20" :version 2}"#)],
     ] {
