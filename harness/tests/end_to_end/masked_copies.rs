@@ -371,6 +371,14 @@ fn a_run_without_fingerprints_is_copied_only_if_its_log_confirms_each_variable()
     assert!(exported(&scene, &variables, "out").unwrap().values().all(|it| !it.contains("Hush")));
     let other = PLAIN.sources[0].value(1);
     assert_eq!(exported(&scene, &format!("{variables} JOB_TOKEN={other}"), "out"), None);
+
+    // Its log is still shown, without the values that it names as secrets.
+    let logged = PLAIN.sources[0].value(0);
+    shell(&scene, &format!("echo 'connected with token={logged}' >>out/latest/nodes/n1/log"));
+    let show = format!("{variables} JOB_TOKEN={other} whitewater logs out/latest >shown");
+    shell(&scene, &show);
+    let shown = std::fs::read_to_string(scene.path("shown")).unwrap();
+    assert!(shown.contains("CORRUPT login with") && !shown.contains(&logged), "{shown}");
 }
 
 /// Two soaks differ only in their secrets, so any digest in which their copies differ depends on one.

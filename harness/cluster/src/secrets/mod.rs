@@ -75,7 +75,11 @@ impl Secrets {
         let mut secrets = Secrets::in_sources_of(run, manifest);
         let Ok(Some(mut rest)) = Fingerprints::read(run.path()) else {
             if manifest.internal.has_secrets != Some(false) {
-                Secrets::missing_sources(run, manifest).into_iter().for_each(warn_of_missing);
+                let missing = Secrets::missing_sources(run, manifest);
+                if !missing.is_empty() {
+                    secrets.extend(Secrets::in_logs_of(run, manifest));
+                }
+                missing.into_iter().for_each(warn_of_missing);
             }
             return Found { secrets, is_complete: true };
         };
@@ -95,6 +99,14 @@ impl Secrets {
         let mut all = Secrets::of(&manifest.scenario, manifest.internal.inputs.as_ref(), Some(run));
         all.extend(Secrets::of_variables(omitted::variables(manifest)));
         all
+    }
+
+    /// The values that follow a secret's name in a run's logs.
+    fn in_logs_of(run: &RunDir, manifest: &Manifest) -> Secrets {
+        let mut scanner = Scanner::default();
+        let logs = manifest.nodes.iter().map(|it| run.node_log(it)).chain([run.client_log()]);
+        logs.flat_map(std::fs::read).for_each(|it| scanner.log(&String::from_utf8_lossy(&it)));
+        Secrets(scanner.finish(&manifest.scenario.system))
     }
 
     /// For a run without fingerprints: the files and variables that gave it a secret, and that

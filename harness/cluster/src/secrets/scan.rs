@@ -143,6 +143,16 @@ impl Scanner {
         self.text(text, syntax);
     }
 
+    /// A log is long, so only its lines with a URL's user or a flag get the slow patterns.
+    pub fn log(&mut self, text: &str) {
+        for line in text.lines() {
+            match line.contains('@') && line.contains("://") || line.contains(" --") {
+                true => self.text(line, Syntax::Settings),
+                false => self.settings(line, Syntax::Settings),
+            }
+        }
+    }
+
     /// A value of a TOML or YAML file, and its key.
     fn tree(&mut self, name: &str, value: &Json) {
         match value {
