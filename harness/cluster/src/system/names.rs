@@ -38,9 +38,13 @@ impl System {
             require("feature of nodes", feature, FEATURES, "node/protocol/PROTOCOL.md")?;
         }
 
-        // The framing applies to the port `peer`, and without `[client]` the port `client` gets the requests.
+        // The framing and `{peer_addr}` refer to the port `peer`, and without `[client]` the port
+        // `client` gets the requests.
+        let has_peer_addr =
+            |word: &String| word.contains("{peer_addr}") || word.contains("{config}");
+        let is_peer_addr_used = self.command.iter().chain(self.env.values()).any(has_peer_addr);
         let special = [
-            (Ports::PEER, self.peer_framing != Framing::Opaque),
+            (Ports::PEER, self.peer_framing != Framing::Opaque || is_peer_addr_used),
             (Ports::CLIENT, self.client.is_none()),
         ];
         let absent = special
@@ -70,4 +74,14 @@ fn validate_http(Http(exchanges): &Http) -> Result<(), String> {
         require("HTTP method", &exchange.method, Request::METHODS, MANUAL)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_misspelt_peer_port_is_refused_if_the_nodes_get_its_address() {
+        let mut system = crate::system::tests::parse("[ports]\nclient = 7\npere = 8").unwrap();
+        system.command.push("--listen={peer_addr}".to_owned());
+        assert!(system.validate_names().unwrap_err().contains("`pere`"));
+    }
 }

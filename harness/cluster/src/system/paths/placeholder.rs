@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use results::spelling::{refuse_typo, require};
 use serde_json::Value as Json;
 
 use crate::host::stop_signal::StopSignal;
@@ -195,7 +196,13 @@ impl Places {
         let known = self.values.keys().map(String::as_str).filter(|it| it.contains(['_', '.']));
         for (at, _) in text.match_indices('{').filter(|(at, _)| !text[..*at].ends_with('$')) {
             let name = text[at + 1..].split_once('}').map_or("", |(name, _)| name);
-            let checked = results::spelling::refuse_typo("placeholder", name, known.clone());
+            // The system file declares all names of these two families.
+            let checked = match ["options.", "join."].iter().any(|it| name.starts_with(it)) {
+                true => {
+                    require("placeholder", name, known.clone(), "docs/reference/system-files.md")
+                }
+                false => refuse_typo("placeholder", name, known.clone()),
+            };
             checked.map_err(|why| SystemError::Malformed(format!("`env`: {why}")))?;
         }
         Ok(())
@@ -405,6 +412,17 @@ mod tests {
         assert!(system.client_env(&places, BTreeMap::new()).unwrap().values().eq([literal, "3"]));
         places.set("id", "n1");
         assert!(places.fill_env(&system.env).values().eq(["n1/3", literal, "0"]));
+    }
+
+    #[test]
+    fn an_undeclared_option_in_a_variable_is_refused() {
+        let mut places = Places::default();
+        places.set_option("size", &serde_json::json!(30));
+        assert!(places.refuse_typos("{options.size} {level} {a.b}").is_ok());
+        for name in ["options.nosuch", "join.peers"] {
+            let error = places.refuse_typos(&format!("{{{name}}}")).unwrap_err().to_string();
+            assert!(error.contains(name), "{error}");
+        }
     }
 
     #[test]
