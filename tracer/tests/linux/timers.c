@@ -128,3 +128,10 @@ CASE(a_floating_point_counter_is_progress) {
     while (count < 3e8) count += 1;
     SHOW(count);
 }
+
+// libc calls the vDSO for this.
+CASE(unknown_clock) {
+    for (clockid_t clock = 10; clock < 1000; clock += 90) {
+        printf("%d\n", clock_gettime(clock, &(struct timespec){}) < 0 ? errno : 0);
+    }
+}

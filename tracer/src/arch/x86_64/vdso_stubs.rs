@@ -29,7 +29,11 @@ std::arch::global_asm!(
     ".balign 128",
     "whitewater_tracer_clocks:",
     // clock_gettime(clock, time)
-    "movabs r8, {clock}",
+    "cmp edi, {tai}",
+    "je 11f",
+    "cmp edi, {boottime_alarm}",
+    "jg 18f",
+    "11: movabs r8, {clock}",
     "12: mov rax, [r8 + 16]",
     "xadd [r8], rax",
     "cmp rax, [r8 + 24]",
@@ -55,6 +59,10 @@ std::arch::global_asm!(
     "13: mov eax, {sched_yield}",
     "syscall",
     "jmp 12b",
+    // The syscall decides on any other clock.
+    "18: mov eax, {clock_gettime}",
+    "syscall",
+    "ret",
     ".balign 128",
     // gettimeofday(time, zone)
     "test rdi, rdi",
@@ -119,6 +127,8 @@ std::arch::global_asm!(
     ".popsection",
     clock = const shared_page::ADDRESS,
     sched_yield = const libc::SYS_sched_yield,
+    clock_gettime = const libc::SYS_clock_gettime,
+    boottime_alarm = const libc::CLOCK_BOOTTIME_ALARM,
     coarse = const libc::CLOCK_REALTIME_COARSE,
     tai = const libc::CLOCK_TAI,
     enosys = const -(libc::ENOSYS as i64),
