@@ -118,6 +118,11 @@ impl Group {
         Group::ALL.iter().copied().find(is_of)
     }
 
+    /// Whether its faults act on messages, of nodes or of clients.
+    pub const fn acts_on_links(self) -> bool {
+        self.acts_on_peer_messages() || matches!(self, Group::ClientLinks)
+    }
+
     /// Whether its faults act on messages between nodes.
     pub const fn acts_on_peer_messages(self) -> bool {
         match self {

@@ -118,19 +118,7 @@ impl FaultEvidence {
                 matches!(self, MembersChanged { .. } | MemberRemoved { .. } | MemberAdded { .. })
             }
             None => matches!(self, Acted { .. } | MemberRemoved { .. } | MemberAdded { .. }),
-            Some(
-                Group::Partition
-                | Group::Drop
-                | Group::Delay
-                | Group::Duplicate
-                | Group::Reorder
-                | Group::Replay
-                | Group::ClientLinks
-                | Group::Tcp
-                | Group::Adversary
-                | Group::Twins
-                | Group::Mitm,
-            ) => matches!(self, Traffic(_)),
+            Some(group) => group.acts_on_links() && matches!(self, Traffic(_)),
         };
 
         is_its_purpose && self.is_change(group)

@@ -133,7 +133,7 @@ impl FaultParams {
     }
 
     pub(super) fn decode(params: &Map<String, Json>, group: Option<Group>) -> FaultParams {
-        let is_local = |it: &Group| !it.acts_on_peer_messages() && *it != Group::ClientLinks;
+        let is_local = |it: &Group| !it.acts_on_links();
         let mut tagged = json!(params);
         tagged[TAG] = group.filter(is_local).map_or("links", Group::name).into();
         FaultParams::deserialize(tagged).unwrap_or_default()

@@ -38,7 +38,6 @@ fn names(kind: &FaultKind) -> Vec<&'static str> {
         Group::Kill => HALT_KEYS,
         Group::Damage => &["place"],
         Group::Disk => &["skip", "once", "errno", "drop_dirty"],
-        Group::Pause | Group::Transfer => &[],
         Group::Stall => &[kinds::stall::BURSTS],
         Group::Process => &[kinds::process::KEY],
         Group::Clock => &["offset_ns", "rate_ppb", "error_max_ns"],
@@ -50,16 +49,8 @@ fn names(kind: &FaultKind) -> Vec<&'static str> {
             "restart-empty" | "restart-stale" => &[],
             _ => &["grace_ns"],
         },
-        Group::Partition
-        | Group::Drop
-        | Group::Delay
-        | Group::Duplicate
-        | Group::Reorder
-        | Group::Replay
-        | Group::Tcp
-        | Group::Adversary
-        | Group::Mitm
-        | Group::ClientLinks => &[&OF_LINKS[..], &LINK_DESCRIPTIONS].concat(),
+        _ if group.acts_on_links() => &[&OF_LINKS[..], &LINK_DESCRIPTIONS].concat(),
+        _ => &[],
     };
     [own, &[STAGE]].concat()
 }
