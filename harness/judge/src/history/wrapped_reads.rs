@@ -16,8 +16,8 @@ use super::wrapper;
 use crate::HistoryJudged;
 use crate::watch::Watch;
 
-/// Each separator in a string costs a hash of that string.
-const SEPARATORS_MAX: usize = 16;
+/// Each pair of separators in a string costs a hash.
+const SEPARATORS_MAX: usize = 8;
 
 /// What a model's reads return.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -99,10 +99,11 @@ fn has_label(result: &Value, written: &HashSet<Value>) -> bool {
         let is_number = part.parse().is_ok_and(|it| written.contains(&Value::Int(it)));
         !part.is_empty() && (is_number || written.contains(&part.into()))
     };
-    let separators = text.match_indices(|it: char| it.is_ascii_punctuation());
-    separators
-        .take(SEPARATORS_MAX)
-        .any(|(at, _)| is_written(&text[..at]) || is_written(&text[at + 1..]))
+    let separators = text.match_indices(|it: char| it.is_ascii_punctuation() || it == ' ');
+    let cuts =
+        Vec::from_iter(separators.map(|(at, _)| at).take(SEPARATORS_MAX).chain([text.len()]));
+    let mut starts = [0].into_iter().chain(cuts.iter().map(|it| it + 1));
+    starts.any(|start| cuts.iter().any(|end| text.get(start..*end).is_some_and(is_written)))
 }
 
 fn is_read(f: &str) -> bool {

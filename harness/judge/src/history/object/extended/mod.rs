@@ -59,24 +59,24 @@ struct Extended<'a> {
 impl Extended<'_> {
     /// Checks a history in which each result holds its argument.
     fn judge_wrapped(&self, wrapper: &Wrapper) -> Result<Checked, String> {
+        let checked = self.judge_as_recorded(wrapper)?;
+
+        // Zero in every field is how Go, for one, returns a missing record.
+        let zeros = [Value::Null, 0.into(), "".into(), Value::Bool(false)];
+        let is_set = |part: &Value| !wrapper::has_parts(part) && !zeros.contains(part);
+        let is_zero = |value: &Value| wrapper::has_parts(value) && !wrapper::wraps(value, &is_set);
+        if !checked.is_violation() || !self.observed().any(is_zero) {
+            return Ok(checked);
+        }
+        let as_absent = |it: &Value| Some(if is_zero(it) { Value::Null } else { it.clone() });
+        let operations = &Translation::of(self.operations, &as_absent).operations;
+        Ok(self.doubted(Extended { operations, ..*self }.judge_as_recorded(wrapper)?))
+    }
+
+    fn judge_as_recorded(&self, wrapper: &Wrapper) -> Result<Checked, String> {
         let bare = self.bare_values();
         let is_wrapped = |value: &Value| wrapper::has_parts(value) && !bare.contains(value);
         let is_foreign = |value: &Value| is_wrapped(value) && !wrapper.is_like_a_result(value);
-
-        // Zero in every field is how Go, for one, returns a missing record.
-        let is_set = |part: &Value| {
-            !wrapper::has_parts(part) && ![Value::Null, 0.into(), "".into()].contains(part)
-        };
-        let may_be_absent = |value: &Value| {
-            is_wrapped(value)
-                && !wrapper::wraps(value, &is_set)
-                && wrapper.argument_in(value).is_some_and(|it| !bare.contains(&it))
-        };
-        if self.observed().any(may_be_absent) {
-            let certain = |value: &Value| (!may_be_absent(value)).then(|| value.clone());
-            let operations = &Translation::of(self.operations, &certain).operations;
-            return Ok(self.doubted(Extended { operations, ..*self }.judge_wrapped(wrapper)?));
-        }
 
         let by_arguments = |operations: &[Operation]| {
             let unwrap = |value: &Value| match is_wrapped(value) {

@@ -248,14 +248,15 @@ fn forms_that_are_not_understood_are_no_violation_and_a_bare_stale_read_is() {
         [read("{:version 0}"), FIRST],
         [read("{:value 0 :version 0}"), FIRST],
         [["write", r#""b""#, "info", r#""b""#], read(r#""b@2""#)],
-        [["write", "20", "info", "20"], read(r#""2:20""#)],
+        [["write", "20", "info", "20"], read(r#""n1:20 2""#)],
+        [read("{:value 0 :version 0 :found false}"), FIRST],
         [["write", "{:a 2}", "info", "{:a 2}"], read("{:a 2 :rev 2}")],
         [["write", "20", "info", "20"], read(r#"{:value "20" :version 2}"#)],
     ] {
         assert_eq!(judged(&steps), Some(Unknown), "{steps:?}");
     }
     let second = ["write", "20", "ok", "{:value 20 :version 2}"];
-    for wrong in ["10", "{:value 99 :version 3}"] {
+    for wrong in ["10", "{:value 99 :version 3}", "{:value 0 :version 0}"] {
         assert_eq!(judged(&[FIRST, second, read(wrong)]), Some(Violation), "{wrong}");
     }
 }
