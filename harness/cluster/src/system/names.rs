@@ -42,7 +42,7 @@ impl System {
         // `client` gets the requests.
         let has_peer_addr =
             |word: &String| word.contains("{peer_addr}") || word.contains("{config}");
-        let is_peer_addr_used = self.command.iter().chain(self.env.values()).any(has_peer_addr);
+        let is_peer_addr_used = self.launch_texts().iter().any(has_peer_addr);
         let special = [
             (Ports::PEER, self.peer_framing != Framing::Opaque || is_peer_addr_used),
             (Ports::CLIENT, self.client.is_none()),

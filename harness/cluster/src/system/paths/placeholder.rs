@@ -194,8 +194,14 @@ impl Places {
     /// `{ID}`, may be the server's own.
     fn refuse_typos(&self, text: &str) -> Result<(), SystemError> {
         let known = self.values.keys().map(String::as_str).filter(|it| it.contains(['_', '.']));
-        for (at, _) in text.match_indices('{').filter(|(at, _)| !text[..*at].ends_with('$')) {
+        for (at, _) in text.match_indices('{') {
             let name = text[at + 1..].split_once('}').map_or("", |(name, _)| name);
+            let is_of_shell = text[..at].ends_with('$') && !name.starts_with("options.");
+            if is_of_shell
+                || !name.chars().all(|it| it.is_ascii_alphanumeric() || "_.-".contains(it))
+            {
+                continue;
+            }
             // The system file declares all names of these two families.
             let checked = match ["options.", "join."].iter().any(|it| name.starts_with(it)) {
                 true => {
@@ -418,7 +424,7 @@ mod tests {
     fn an_undeclared_option_in_a_variable_is_refused() {
         let mut places = Places::default();
         places.set_option("size", &serde_json::json!(30));
-        assert!(places.refuse_typos("{options.size} {level} {a.b}").is_ok());
+        assert!(places.refuse_typos("{{options.size}} {level} {a.b} f(){options.x=1}").is_ok());
         for name in ["options.nosuch", "join.peers"] {
             let error = places.refuse_typos(&format!("{{{name}}}")).unwrap_err().to_string();
             assert!(error.contains(name), "{error}");
