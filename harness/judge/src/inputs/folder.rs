@@ -90,6 +90,12 @@ impl<'a> Location<'a> {
         }
     }
 
+    /// Whether `path` has the compressed programs of a soak's runs, which are slow to search.
+    pub fn holds_programs_of_soak(path: &Path) -> bool {
+        let is_beside = |name| path.with_file_name(name).is_file();
+        path.ends_with("packed") && is_beside("plan.json") && is_beside("runs.jsonl")
+    }
+
     /// Whether `path` is a run directory that lacks its manifest. Its other files must not be
     /// mistaken for histories.
     pub fn is_run_without_manifest(self, path: &Path) -> bool {

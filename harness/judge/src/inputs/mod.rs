@@ -175,6 +175,10 @@ impl Discovery {
             return;
         }
 
+        if path != root && Location::holds_programs_of_soak(path) {
+            return self.skip(path, Why::OtherContent);
+        }
+
         if location.is_run_without_manifest(path) {
             let problem = "a run without its run.json: the harness ended before it wrote one, or \
                            it was lost";
@@ -219,7 +223,7 @@ impl Discovery {
     /// A run is one subject, so a history that its user has put into it is only named.
     fn run(&mut self, run: RunDir) {
         for path in content::histories_added_to(&run, &until_interrupted()) {
-            self.skip(&path, Why::Unexamined("a history in a run, to be checked by itself"));
+            self.skip(&path, Why::Unexamined("in a run, to be checked by itself"));
         }
         self.subjects.push(Subject::Run(run));
     }

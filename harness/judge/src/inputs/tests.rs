@@ -283,7 +283,7 @@ fn a_history_in_a_run_is_named() {
     }
 
     let note = discover(root.path()).note(false).unwrap();
-    assert!(note.contains("notes/mine (a history in a run") && !note.contains("jsonl"), "{note}");
+    assert!(note.contains("notes/mine (in a run") && !note.contains("jsonl"), "{note}");
 }
 
 #[test]
