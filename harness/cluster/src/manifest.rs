@@ -197,6 +197,9 @@ pub struct Internal {
     /// By node: the parts of its log that follow a stop signal.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub shutdowns: BTreeMap<NodeId, Vec<Shutdown>>,
+    /// When a request or a health check was first given up, which closes its connection.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_timeout: Option<u64>,
     /// The length of each log before its JVM was asked for a thread dump.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub log_bytes_before_dump: BTreeMap<NodeId, u64>,
@@ -354,10 +357,13 @@ pub struct ChildCrash {
 }
 
 /// The output of a node from its stop signal to its next start, as offsets in its log.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Shutdown {
     pub from: u64,
     pub to: Option<u64>,
+    /// When SIGKILL ended it, if the process that serves was still there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub server_killed_at: Option<u64>,
 }
 
 impl Shutdown {

@@ -64,8 +64,11 @@ fn every_finding(verdict: &RunVerdict) -> Vec<Finding> {
         }
     }
 
-    // Soaks store signatures for later pages. A pattern with the secret still matches the alias.
     for finding in &mut all {
+        // A log without a stack gives the same crash no place.
+        finding.aliases.extend(finding.signature.anywhere());
+
+        // Soaks store signatures for later pages. A pattern with the secret still matches the alias.
         if let Some(masked) = finding.signature.without_secrets() {
             finding.aliases.push(std::mem::replace(&mut finding.signature, masked));
         }
@@ -76,12 +79,12 @@ fn every_finding(verdict: &RunVerdict) -> Vec<Finding> {
 /// The exit whose message is the alarm's text, or else contains it.
 fn exit_with_text<'a>(alarm: &Signature, exits: &'a [Finding]) -> Option<&'a Finding> {
     // An exit that the tracer has located keeps the signature from its log as an alias.
-    fn in_log(exit: &Finding) -> &Signature {
-        exit.aliases.first().unwrap_or(&exit.signature)
-    }
-
-    let exact = exits.iter().find(|exit| in_log(exit).cause() == alarm.cause());
-    exact.or_else(|| exits.iter().find(|exit| in_log(exit).has_part(alarm)))
+    let find = |is_same: &dyn Fn(&Signature) -> bool| {
+        exits.iter().find(|exit| exit.aliases.iter().chain([&exit.signature]).any(is_same))
+    };
+    find(&|it| it == alarm)
+        .or_else(|| find(&|it| it.cause() == alarm.cause()))
+        .or_else(|| find(&|it| it.has_part(alarm)))
 }
 
 /// The distinct failures of a verdict, the earliest first, without mere consequences.
@@ -163,8 +166,12 @@ impl Signature {
 
     /// Whether a run may have this crash under another signature, because no tracer saw it.
     pub fn may_be_untraced_in(&self, verdict: &RunVerdict) -> bool {
-        let is_untraced = |it: &Finding| it.signature.is_crash() && !it.signature.is_traced();
-        self.is_traced() && findings(verdict).iter().any(is_untraced)
+        let anywhere = self.anywhere();
+        let is_untraced = |it: &Finding| match &anywhere {
+            Some(pattern) => it.signature.anywhere().is_none() && it.matches(pattern),
+            None => self.is_traced() && it.signature.is_crash() && !it.signature.is_traced(),
+        };
+        findings(verdict).iter().any(is_untraced)
     }
 }
 

@@ -133,10 +133,34 @@ fn a_slow_node_is_not_accused() {
         "replicas",
         "n3 does not show a write",
     );
+}
 
-    let has_note =
-        |flaw| run(&scene, RESTART, flaw, VALID)["stats"].to_string().contains("SIGTERM");
-    assert_eq!(["none", "endless-shutdown"].map(has_note), [false, true]);
+#[test]
+#[ignore = "second tier"]
+fn a_server_that_outlasts_its_grace_period_is_undecided_and_a_helper_is_not() {
+    let Some(scene) = shelf("grace") else { return };
+    let restart = "{ kind = 'restart-graceful', at = '500ms', for = '200ms', targets = ['n3'], params.grace_ns = 1_000_000_000 }";
+    let pause = "{ kind = 'pause', at = '400ms', for = '2s', targets = ['n3'] }";
+    scene.file("alone.toml", format!("faults = []\nfault = [{restart}]"));
+    scene.file("paused.toml", format!("faults = []\nfault = [{pause}, {restart}]"));
+    let wrapper = "command = ['sh', '-c', '(trap \"\" TERM; sleep 100) & \"$@\"; exit', 'sh', ";
+    scene.file("shelf.toml", SYSTEM.replace("command = [", wrapper));
+
+    let real_time = allows_with(&scene, "network-namespace", None).then_some("tcp");
+    for mode in ["lockstep"].into_iter().chain(real_time) {
+        for (scenario, flaw, code) in [
+            ("alone", "endless-shutdown", UNKNOWN),
+            ("alone", "none", VALID),
+            ("paused", "none", VALID),
+        ] {
+            let flags = format!(
+                "{scenario}.toml --workload read-write --time-limit 3s --option trait={flaw}"
+            );
+            let done = scene.whitewater(&format!("{} {flags}", RUN.replace("lockstep", mode)));
+            let verdict = done.expect(code).json();
+            assert!(verdict["stats"].to_string().contains("within the grace period"), "{verdict}");
+        }
+    }
 }
 
 #[test]

@@ -95,7 +95,7 @@ pub fn scan(run: &RunDir, manifest: &RunManifest) -> Scanned {
     }
     for path in client_sdk_files(run) {
         scanned.has_assertions = true;
-        scanned.read_sdk_file(run, path, (&CLIENT_PROGRAM.into(), 0), usize::MAX);
+        scanned.read_sdk_file(run, path, (&CLIENT_PROGRAM.into(), 0), &[]);
     }
 
     scanned.assertions.failures.sort_by_key(|it| it.time.unwrap_or(u64::MAX));
@@ -226,17 +226,19 @@ impl Scanned {
             if incarnation >= started(manifest, node) && !files[0].exists() {
                 return;
             }
-            let suppressed =
-                suppressed.iter().find(|it| it.node == *node && it.incarnation == incarnation);
-            for (path, judged) in
-                files.into_iter().zip(suppressed.map_or([usize::MAX; 2], |it| it.sdk_from))
-            {
-                self.read_sdk_file(run, path, (node, incarnation), judged);
+            let suppressed = |file: usize| {
+                let own = suppressed
+                    .iter()
+                    .filter(|it| it.node == *node && it.incarnation == incarnation);
+                Vec::from_iter(own.map(|it| it.records(file)))
+            };
+            let library = files.len();
+            for (file, path) in files.into_iter().enumerate() {
+                self.read_sdk_file(run, path, (node, incarnation), &suppressed(file));
             }
             let path = library_file(&run.node_dir(node), incarnation);
             if compressed::find(&path).exists() {
-                let judged = suppressed.map_or(usize::MAX, |it| it.library_from);
-                self.read_sdk_file(run, path, (node, incarnation), judged);
+                self.read_sdk_file(run, path, (node, incarnation), &suppressed(library));
             } else {
                 // The checkpoints tell whether the file was lost.
                 self.files.push(path);
@@ -244,21 +246,22 @@ impl Scanned {
         }
     }
 
-    /// Reads the assertions in an SDK output file. Failures after the first `judged` records are
-    /// ignored.
+    /// Reads the assertions in an SDK output file. Failures in the `suppressed` records are ignored.
     fn read_sdk_file(
         &mut self,
         run: &RunDir,
         path: PathBuf,
         (node, incarnation): (&NodeId, u32),
-        judged: usize,
+        suppressed: &[std::ops::Range<usize>],
     ) {
         let mut records = 0;
         let file = output_files(&run.node_dir(node), incarnation).position(|it| it == path);
         let take = |scanned: &mut Scanned, record: &Json, offset| {
             records += 1;
             if let Some(mut assertion) = Assertion::of_sdk(record)? {
-                assertion.holds.take_if(|holds| !*holds && records > judged);
+                assertion.holds.take_if(|holds| {
+                    !*holds && suppressed.iter().any(|it| it.contains(&(records - 1)))
+                });
                 let clock = || scanned.clock.get_or_init(|| RunTimes::read(run));
                 let time = || clock().of_sdk(node, incarnation, file?, offset);
                 scanned.assertions.push(node, incarnation, None, assertion, time);

@@ -386,6 +386,16 @@ impl Machine {
         self.kernel.programs[program].awaits_all = true;
     }
 
+    /// Whether a process of the program that has listened on a TCP port is alive. On a host without
+    /// any listener, its first process counts.
+    pub fn has_server(&self, program: ProcessId) -> bool {
+        let processes = &self.kernel.processes;
+        processes.live(program).into_iter().map(|it| &processes[it]).any(|process| {
+            let has_listener = || processes.on_host(process.host).any(|it| it.has_listened);
+            process.has_listened || process.parent.is_none() && !has_listener()
+        })
+    }
+
     /// Applies a fault to a host's files below `dir`, as its programs see it.
     pub fn add_disk_fault(&mut self, id: u32, host: usize, dir: PathBuf, fault: DiskFault) {
         self.kernel.disk_faults.add(id, host, dir, fault);

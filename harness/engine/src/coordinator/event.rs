@@ -266,6 +266,8 @@ pub enum Action {
     EndStall(FaultId),
     /// Record that a disk fault explains the alarms of this incarnation.
     Excuse { node: NodeId, incarnation: u32 },
+    /// Record that it has recovered from that fault.
+    EndExcuse { node: NodeId, incarnation: u32 },
     /// Send a client's request to a node. Exactly one of `Answered` and `AttemptEnded` follows.
     Attempt {
         /// The client, which has no other attempt in flight.

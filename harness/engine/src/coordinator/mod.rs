@@ -487,7 +487,7 @@ impl Coordinator {
                 {
                     wait.polled(now, &node, &report);
                 }
-                self.nodes.note_survival(&node, now);
+                self.nodes.note_survival(&node, now, out);
                 if self.nodes.leader().is_some_and(|it| Some(it) != former_leader) {
                     self.clients.retry_promptly(now);
                 }

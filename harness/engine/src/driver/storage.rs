@@ -14,6 +14,9 @@ use crate::driver::limits;
 /// The explanation of EFBIG.
 pub const FILE_SIZE_LIMIT: &str = "a file has reached the size limit (ulimit -f)";
 
+/// A node may fill this much free space, and free it again before it exits.
+const FILLABLE_BYTES: u64 = 1 << 30;
+
 /// Storage errnos and their explanations.
 const STORAGE_ERRORS: [(Errno, &str); 6] = [
     (Errno::ENOSPC, "the disk is full"),
@@ -110,7 +113,7 @@ pub fn excuse(places: &[&Path], status: ExitStatus, log_tail: &[String]) -> Opti
         return Some(format!("{FILE_SIZE_LIMIT}: {}", Errno::EFBIG.desc()));
     }
 
-    // A node's words are evidence only if it chose to exit, and only those that give its reason.
+    // A node's words are evidence only if it chose to exit.
     if crash_log::is_memory_fault(status, log_tail, false) {
         return places.iter().find_map(|place| problem(place));
     }
@@ -125,8 +128,22 @@ pub fn excuse(places: &[&Path], status: ExitStatus, log_tail: &[String]) -> Opti
         .or_else(|| crash_log::identify_plain(log_tail, true).filter(|_| has_exited));
 
     // A node that exited on ENOSPC may have freed space during its shutdown.
-    let in_log = || explain_line(&reason?);
-    places.iter().find_map(|place| problem(place)).or_else(in_log)
+    let in_reason = || explain_line(&reason?);
+    let free = places.iter().filter_map(|it| free_bytes(it)).min();
+    places
+        .iter()
+        .find_map(|place| problem(place))
+        .or_else(in_reason)
+        .or_else(|| explain_earlier(log_tail, free))
+}
+
+/// A lack of space in any of a node's last messages. On a disk with much `free` space, such a line
+/// must be about something else.
+fn explain_earlier(log_tail: &[String], free: Option<u64>) -> Option<String> {
+    let is_credible = |line: &&String| {
+        lack_of_space(line) != Some(Errno::ENOSPC) || free.is_some_and(|it| it < FILLABLE_BYTES)
+    };
+    crash_log::last_messages(log_tail).filter(is_credible).find_map(|it| explain_line(it))
 }
 
 /// The lack of space that a line of a node's log reports, if the host can have had it.
@@ -179,10 +196,16 @@ mod tests {
     }
 
     #[test]
+    fn an_earlier_message_counts_only_on_a_small_disk() {
+        let log = crash_log::excerpt("ERROR snapshot: No space left on device\nFATAL exiting");
+        let is_excused = |free| explain_earlier(&log, Some(free)).is_some();
+        assert_eq!([20 << 20, FILLABLE_BYTES].map(is_excused), [true, false]);
+    }
+
+    #[test]
     fn a_line_of_the_log_excuses_no_crash_that_has_another_cause() {
-        let dir = tempfile::tempdir().unwrap();
         let is_excused =
-            |status, log: &str| excuse(&[dir.path()], status, &crash_log::excerpt(log)).is_some();
+            |status, log: &str| excuse(&[], status, &crash_log::excerpt(log)).is_some();
         let signal = |it: Signal| ExitStatus::Signal { signal: it as i32, core: true };
         let (full, panicked) = ("upload: No space left on device", ExitStatus::Code { code: 101 });
 

@@ -9,13 +9,14 @@ use std::fs::File;
 use std::hash::BuildHasher as _;
 use std::io::{BufRead as _, BufReader, Read as _};
 
-use cluster::host::crash_log::{self, Race, Uncaught, UncaughtReader, java};
+use cluster::host::crash_log::{self, Opening, Race, Uncaught, UncaughtReader, java};
 use cluster::manifest::Manifest;
 use cluster::system::test_commands::ENTRYPOINT;
 use protocol::NodeId;
 use results::assertions::CLIENT_PROGRAM;
 use results::evidence::Repeats;
 use results::evidence::Wording;
+use results::fault_log::FaultEvent;
 use results::marks::RunTimes;
 use results::{Check, CheckVerdict, RunDir};
 use rustc_hash::{FxBuildHasher, FxHashMap};
@@ -105,7 +106,7 @@ impl Alarm {
 /// The alarms of one log. Each log has its own limits, so that the late alarms of one node cannot
 /// crowd out an early one of another.
 #[derive(Default)]
-struct Collector {
+struct Collector<'a> {
     count: usize,
     shown: Vec<Alarm>,
     /// How many of those are not the first of their signature.
@@ -117,21 +118,21 @@ struct Collector {
     /// The latest alarm, and its lines so far.
     open: Option<(Alarm, Vec<String>)>,
     /// That alarm is the report of an uncaught error, which may have an excuse.
-    uncaught: Option<Uncaught>,
+    uncaught: Option<Opening>,
     /// `None` if the log is not searched for uncaught errors.
-    excuses: Option<Excuses>,
+    excuses: Option<Excuses<'a>>,
     /// The first report that proves no error.
     undecided: Option<Alarm>,
 }
 
-impl Collector {
+impl Collector<'_> {
     fn alarm(
         &mut self,
         node: &NodeId,
         line: u64,
         offset: u64,
         text: &str,
-        uncaught: Option<Uncaught>,
+        uncaught: Option<Opening>,
     ) {
         // An alarm may continue the previous crash report, such as `Caused by: …Exception`, or a
         // second panic in a deferred function.
@@ -139,6 +140,7 @@ impl Collector {
             |report: &[String]| report.len() < REPORT_LINES && crash_log::continues(report, text);
         if self.open.as_ref().is_some_and(|(_, report)| is_open(report))
             && Race::start(text).is_none()
+            && (uncaught.is_none() || self.uncaught.is_none())
         {
             if self.uncaught.is_none() {
                 self.count += 1;
@@ -173,12 +175,15 @@ impl Collector {
     fn close(&mut self) {
         let Some((mut alarm, report)) = self.open.take() else { return };
         let uncaught = self.uncaught.take();
-        let report = if uncaught.is_some() { crash_log::last_of_chain(&report) } else { &report };
-        if let Some((kind, excuses)) = uncaught.zip(self.excuses.as_ref()) {
+        let (kind, report) = match uncaught.as_ref().map(|it| it.conclude(&report)) {
+            Some(Some((kind, report))) => (Some(kind), report),
+            Some(None) => return,
+            None => (None, report),
+        };
+        let report = &report[..];
+        if let Some((kind, excuses)) = kind.zip(self.excuses.as_ref()) {
             let message = crash_log::identify_first(report).unwrap_or_else(|| report[0].clone());
-            if excuses.cover(kind, alarm.offset, report, &message) {
-                return;
-            }
+            let Some(kind) = excuses.apply(kind, alarm.offset, report, &message) else { return };
             // Python and Rust give the error in a later line.
             if alarm.text.ends_with(':') {
                 alarm.text = message.chars().take(SHOWN_CHARS).collect();
@@ -232,7 +237,7 @@ impl Collector {
         let codes = detail::codes(&message).concat();
         message.retain(|char| !char.is_ascii_digit());
 
-        let hash = FxBuildHasher.hash_one((message, place, codes));
+        let hash = FxBuildHasher.hash_one((message, place, codes, crash_log::first_place(report)));
         alarm.signature = match self.count <= SHOWN_MAX {
             true => Signature::of_alarm(report),
             false => self.seen.entry(hash).or_insert_with(|| Signature::of_alarm(report)).clone(),
@@ -242,12 +247,19 @@ impl Collector {
 
 /// Scans the logs of the correct nodes, and the output of the tests' entrypoint. `None` if the
 /// system file has no `alarms`, and nothing was found.
-pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<Checked> {
+pub fn check(
+    run: &RunDir,
+    manifest: &Manifest,
+    faults: &[FaultEvent],
+    damage: &FileDamage,
+) -> Option<Checked> {
     let alarms = |text: &str| {
         manifest.alarms.iter().find_map(|alarm| text.find(alarm)).or_else(|| Race::start(text))
     };
     let (mut logs, mut unread) = (Vec::new(), None);
-    let mut scan = |node: &NodeId, label: &str, find: Find<'_>, excuses: Option<Excuses>| {
+    let clock = LazyCell::new(|| RunTimes::read(run));
+    let time_of = |node: &NodeId, offset| clock.of_log(node, offset);
+    let mut scan = |node: &NodeId, label: &str, find: Find<'_>, excuses| {
         if let Some(why) = damage.of_file(&run.node_log(node)) {
             unread.get_or_insert(why.to_owned());
         }
@@ -258,7 +270,7 @@ pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<C
         logs.push(collector);
     };
     for node in &manifest.correct_nodes() {
-        scan(node, "", &alarms, Some(Excuses::of(manifest, node)));
+        scan(node, "", &alarms, Some(Excuses::of(manifest, faults, node, &time_of)));
     }
 
     // Scan only the entrypoint's lines. Test commands quote the errors of nodes in their output,
@@ -279,18 +291,17 @@ pub fn check(run: &RunDir, manifest: &Manifest, damage: &FileDamage) -> Option<C
         }
         None => Examined::Whole,
     };
-    let found = Findings { all: findings(run, logs), examined };
+    let found = Findings { all: findings(logs, &time_of), examined };
     let unread = unread.filter(|_| found.all.is_empty());
     let unread = unread.map(|why| Check::new(LOG_ALARMS, CheckVerdict::Unknown, why));
     Some(found.conclude(LOG_ALARMS, undecided.or(unread)))
 }
 
 /// The alarms of all logs, the earliest first.
-fn findings(run: &RunDir, logs: Vec<Collector>) -> Vec<Finding> {
+fn findings(logs: Vec<Collector<'_>>, time_of: Clock<'_>) -> Vec<Finding> {
     let count: usize = logs.iter().map(|it| it.count).sum();
     let mut alarms = Vec::from_iter(logs.into_iter().flat_map(|it| it.shown));
-    let clock = LazyCell::new(|| RunTimes::read(run));
-    alarms.iter_mut().for_each(|it| it.time = clock.of_log(&it.node, it.offset));
+    alarms.iter_mut().for_each(|it| it.time = time_of(&it.node, it.offset));
     alarms.sort_by_key(|it| it.time.unwrap_or(u64::MAX));
 
     let (mut all, mut texts, mut races) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
@@ -331,13 +342,16 @@ pub fn exceptions(run: &RunDir, manifest: &Manifest) -> Vec<String> {
 /// Returns the offset of an alarm in a line.
 type Find<'a> = &'a dyn Fn(&str) -> Option<usize>;
 
+/// Returns the time of an offset in a node's log.
+type Clock<'a> = &'a dyn Fn(&NodeId, u64) -> Option<u64>;
+
 /// Collects the alarms in those lines of a node's log that begin with `label`.
 fn scan_log(
     run: &RunDir,
     manifest: &Manifest,
     (node, label): (&NodeId, &str),
     find: Find<'_>,
-    collector: &mut Collector,
+    collector: &mut Collector<'_>,
 ) -> std::io::Result<()> {
     let service = (node.as_str() == CLIENT_PROGRAM).then_some(&manifest.internal.service);
     let before_dump = manifest.internal.log_bytes_before_dump.get(node).copied();
@@ -356,17 +370,18 @@ fn scan_log(
         end += read as u64;
         let text = String::from_utf8_lossy(&line);
         if let Some(text) = text.strip_prefix(label) {
-            let found = find(text);
-            let trace = reader.as_mut().and_then(|it| it.read(text)).filter(|_| found.is_none());
+            let is_suppressed =
+                || manifest.suppressed_output.iter().any(|it| it.covers(node, end - 1));
+            let found = find(text).filter(|_| !is_suppressed());
+            let opening = reader.as_mut().and_then(|it| it.read(text)).filter(|_| found.is_none());
 
-            let is_new = reported < number
-                && (found.is_some() || trace.is_some())
-                && !manifest.suppressed_output.iter().any(|it| it.covers(node, end - 1));
+            let is_new = reported < number && (found.is_some() || opening.is_some());
             if !is_new {
                 collector.follow(text.trim_end());
-            } else if let Some((kind, trace)) = &trace {
+            } else if let Some(mut opening) = opening {
+                let trace = std::mem::take(&mut opening.text);
                 let mut lines = trace.lines().map(str::trim_end);
-                collector.alarm(node, number, end - 1, lines.next().unwrap_or(""), Some(*kind));
+                collector.alarm(node, number, end - 1, lines.next().unwrap_or(""), Some(opening));
                 lines.for_each(|it| collector.follow(it));
             } else {
                 let from = found.filter(|at| *at >= SHOWN_CHARS).unwrap_or(0);
@@ -431,7 +446,7 @@ mod tests {
         if let Some(log) = log {
             std::fs::write(run.node_log(&manifest.nodes[0]), log).unwrap();
         }
-        check(&run, &manifest, &FileDamage::of(&run, &manifest)).unwrap().store()
+        check(&run, &manifest, &[], &FileDamage::of(&run, &manifest)).unwrap().store()
     }
 
     #[test]

@@ -1,18 +1,17 @@
 //! `unexpected-exit`: nodes exit only when a fault stops them, and their children do not crash.
 
-use std::collections::BTreeSet;
-
 use checker::invariants::with_restart;
 use cluster::host::crash_log;
-use cluster::manifest::{ChildCrash, Manifest};
+use cluster::manifest::{ChildCrash, Crash, Manifest};
 use results::evidence::Wording;
-use results::fault_log::{FaultEvent, FaultEvidence};
+use results::fault_log::FaultEvent;
 use results::manifest::UnexpectedExit;
 use results::{Check, CheckVerdict};
 use serde::Serialize;
 use serde_json::json;
 
 use super::run_checks::UNEXPECTED_EXIT;
+use super::shutdowns;
 use crate::finding::{Checked, Examined, Finding, Findings};
 use crate::signature::Signature;
 
@@ -25,6 +24,8 @@ struct Exit {
     #[serde(skip_serializing_if = "Option::is_none")]
     signature: Option<Signature>,
     #[serde(skip)]
+    crash: Option<Crash>,
+    #[serde(skip)]
     is_of_child: bool,
 }
 
@@ -33,16 +34,16 @@ impl Exit {
         let mut crashes = manifest.internal.crashes.iter();
         let crash = crashes.find(|it| (&it.node, it.incarnation) == (&exit.node, exit.incarnation));
         let signature = crash.and_then(|it| Signature::of_crash(it, &exit.log_tail));
-        Exit { exit: exit.clone(), signature, is_of_child: false }
+        Exit { exit: exit.clone(), signature, crash: crash.cloned(), is_of_child: false }
     }
 
     fn of_child(child: &ChildCrash) -> Exit {
         let ChildCrash { time, executable, crash, excuse, log_tail, .. } = child.clone();
         let signature = Signature::of_crash(&crash, &log_tail);
         let status = format!("{} in process `{executable}`", crash.signal);
-        let (node, incarnation) = (crash.node, crash.incarnation);
+        let (node, incarnation) = (crash.node.clone(), crash.incarnation);
         let exit = UnexpectedExit { time, node, incarnation, status, excuse, log_tail };
-        Exit { exit, signature, is_of_child: true }
+        Exit { exit, signature, crash: Some(crash), is_of_child: true }
     }
 
     fn finding(&self) -> Finding {
@@ -63,16 +64,18 @@ impl Exit {
         });
 
         let by_log = Signature::of_exit(status, log_tail);
-        let (signature, aliases) = match &self.signature {
-            Some(traced) => (traced.clone(), vec![by_log]),
-            None => (by_log, Vec::new()),
+        let (signature, mut aliases) = match (&self.signature, &self.crash) {
+            (Some(traced), _) => (traced.clone(), vec![by_log]),
+            (None, Some(crash)) => (by_log.or_at(crash), Vec::new()),
+            (None, None) => (by_log, Vec::new()),
         };
+        aliases.extend(Signature::of_last_words(status, log_tail));
         let found = Finding::of_record(UNEXPECTED_EXIT, signature, reason, json!([self]));
         Finding { aliases, wording, ..found.at(Some(node), Some(*time)) }
     }
 }
 
-pub fn check(manifest: &Manifest) -> Checked {
+pub fn check(manifest: &Manifest, faults: &[FaultEvent]) -> Checked {
     let of_nodes = manifest.exits.iter().map(|exit| Exit::of_node(manifest, exit));
     let of_children = manifest.internal.child_crashes.iter().map(Exit::of_child);
     let mut exits =
@@ -80,7 +83,8 @@ pub fn check(manifest: &Manifest) -> Checked {
     exits.sort_by_key(|it| it.exit.time);
 
     let all = exits.iter().map(Exit::finding).collect();
-    Findings { all, examined: Examined::Whole }.conclude(UNEXPECTED_EXIT, undecided_crash(manifest))
+    let undecided = undecided_crash(manifest).or_else(|| shutdowns::undecided(manifest, faults));
+    Findings { all, examined: Examined::Whole }.conclude(UNEXPECTED_EXIT, undecided)
 }
 
 /// The first crash of a child that has no excuse, but is not known to be the server's fault.
@@ -113,22 +117,4 @@ pub fn notes(manifest: &Manifest) -> impl Iterator<Item = String> {
             excuse.as_ref()?
         ))
     })
-}
-
-/// A sentence for each node that had to be killed after SIGTERM.
-pub fn slow_shutdowns(faults: &[FaultEvent]) -> BTreeSet<String> {
-    let note = |(at, event): (usize, &FaultEvent)| {
-        let FaultEvidence::Terminated { terminated, .. } = event.observed() else { return None };
-        // Another fault may have killed it within its grace period.
-        let earlier = faults[..at].iter().rev().take_while(|it| it.time == event.time);
-        let mut beside = earlier.chain(faults[at..].iter().take_while(|it| it.time == event.time));
-        let was_killed = beside
-            .any(|it| it.id == event.id && it.observed().signalled_node() == Some(&terminated));
-        was_killed.then(|| {
-            format!(
-                "{terminated} did not exit within the grace period after SIGTERM, and was killed"
-            )
-        })
-    };
-    faults.iter().enumerate().filter_map(note).collect()
 }

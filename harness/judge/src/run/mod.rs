@@ -31,6 +31,7 @@ pub(super) mod regression;
 pub(super) mod replicas;
 pub(super) mod run_checks;
 mod samples;
+mod shutdowns;
 mod states;
 pub(super) mod stored;
 pub mod suspicions;
@@ -287,7 +288,7 @@ impl RunJudge<'_> {
             commands::require_oracle(check, manifest, scanned);
         }
 
-        checks.push(exits::check(manifest));
+        checks.push(exits::check(manifest, faults));
         let (outages, replicas) = (
             availability::report(run, manifest, faults, damage),
             progress::replicas::report(run, manifest),
@@ -299,7 +300,7 @@ impl RunJudge<'_> {
         checks.extend(confidentiality::check(run, faults, damage));
         checks.extend(replicas);
         checks.extend(upgrade::check(manifest, faults).map(Checked::from));
-        checks.extend(alarms::check(run, manifest, damage));
+        checks.extend(alarms::check(run, manifest, faults, damage));
         raft_suite::add(manifest, checks);
         checks.extend(
             regression::check(&manifest.scenario, faults, found.idle.take()).map(Checked::from),
@@ -324,7 +325,7 @@ impl RunJudge<'_> {
         let mut caveats = outside_files::judge(manifest, &mut checks);
         caveats.extend(manifest.caveats.clone());
         caveats.extend(exits::notes(manifest));
-        caveats.extend(exits::slow_shutdowns(faults));
+        caveats.extend(shutdowns::notes(faults));
         caveats.extend(manifest.passing_timeouts());
         caveats.extend(run_checks::unclear_outputs(manifest, false));
         caveats.extend(manifest.internal.commands.iter().flat_map(|it| it.notes.clone()));

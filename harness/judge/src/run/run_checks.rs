@@ -194,16 +194,16 @@ mod tests {
     #[test]
     fn an_exit_is_a_finding_unless_it_is_excused() {
         let with = |exits| Manifest::new(results::RunManifest { exits, ..(*manifest()).clone() });
-        assert_eq!(super::super::exits::check(&with(vec![])).verdict, CheckVerdict::Valid);
+        assert_eq!(super::super::exits::check(&with(vec![]), &[]).verdict, CheckVerdict::Valid);
 
         let excused = with(vec![exit(Some("the disk is full"))]);
-        assert_eq!(super::super::exits::check(&excused).verdict, CheckVerdict::Valid);
+        assert_eq!(super::super::exits::check(&excused, &[]).verdict, CheckVerdict::Valid);
         let failures = harness_failures(&excused);
         assert!(failures.len() == 1 && failures[0].reason.contains("the disk is full"));
 
         // A storage problem that excuses one exit does not excuse another.
         let both = with(vec![exit(Some("the disk is full")), exit(None)]);
-        let check = super::super::exits::check(&both).store();
+        let check = super::super::exits::check(&both, &[]).store();
         assert_eq!(check.verdict, CheckVerdict::Violation);
         assert!(check.reason.contains("node n2 (after restart 1)"), "{}", check.reason);
         assert!(check.reason.contains("1.500 s") && check.reason.ends_with(": panicked"));

@@ -3,12 +3,13 @@
 //! A signature is `CHECK: CAUSE`. The cause is a message without its numbers (`text`), or the name
 //! of an anomaly. A crash has the signature `crash: MESSAGE`, whether it was seen as an
 //! exit, as a line of the log, or both. As a pattern, `CHECK` alone matches every cause, an anomaly
-//! alone matches each of its circumstances, a message alone each `detail`, and `*` any text.
+//! alone matches each of its circumstances, a message alone each `place` and `detail`, and `*` any text.
 //!
 //! Soak groups, known failures, `score`, `shrink`, `[expect]` and `replay` all compare failures
 //! with [`Signature::matches`]. Users' files contain signatures, so anomaly names are stable.
 
 pub(super) mod detail;
+mod place;
 pub(super) mod text;
 
 use std::fmt;
@@ -109,20 +110,52 @@ pub struct Signature {
     cause: String,
     /// What tells errors with this message apart. Empty in a pattern that matches all of them.
     detail: String,
+    /// Where a crash happened, unless its cause says so. Empty in a pattern that matches any place.
+    place: String,
 }
 
 impl Signature {
     pub fn new(check: &str, cause: impl Into<String>) -> Signature {
-        Signature { check: check.to_owned(), cause: cause.into(), detail: String::new() }
+        Signature { check: check.to_owned(), cause: cause.into(), ..Signature::default() }
     }
 
     fn with_detail(self, detail: impl Into<String>) -> Signature {
         Signature { detail: detail.into(), ..self }
     }
 
+    /// The same, at the place that a log shows.
+    fn at(self, place: Option<crash_log::Place>) -> Signature {
+        Signature {
+            place: place.map(|it| place::of_log(&it, &self.cause)).unwrap_or_default(),
+            ..self
+        }
+    }
+
+    /// The same, at the place that the tracer saw, unless it has one.
+    pub(super) fn or_at(self, crash: &Crash) -> Signature {
+        match self.place.is_empty() {
+            true => Signature { place: place::of_tracer(crash, &self.cause), ..self },
+            false => self,
+        }
+    }
+
+    /// The pattern that matches this crash at any place, if it has one.
+    pub(super) fn anywhere(&self) -> Option<Signature> {
+        (!self.place.is_empty()).then(|| Signature { place: String::new(), ..self.clone() })
+    }
+
     /// The same, with each of its texts changed.
     fn map(&self, change: impl Fn(&str) -> String) -> Signature {
-        Signature::new(&self.check, change(&self.cause)).with_detail(change(&self.detail))
+        let [cause, detail, place] = [&self.cause, &self.detail, &self.place].map(|it| change(it));
+        Signature { check: self.check.clone(), cause, detail, place }
+    }
+
+    /// Reads the parts in brackets at the end of a message.
+    fn with_brackets(self) -> Signature {
+        let (rest, detail) = detail::split(&self.cause);
+        let (cause, place) = place::split(rest);
+        let [cause, detail, place] = [cause, detail, place].map(str::to_owned);
+        Signature { cause, detail, place, ..self }
     }
 
     /// `CHECK: undecided (CIRCUMSTANCE)`. Without a circumstance, the reason's first clause is one, and
@@ -135,7 +168,7 @@ impl Signature {
             reason.lines().skip(1).map(|it| it.strip_prefix("  ").unwrap_or(it).to_owned()),
         );
         if !log.is_empty() {
-            let exit = Signature::of_exit("exit code 1", &log);
+            let exit = Signature::of_exit("exit code 1", &log).at(None);
             if !exit.is_vague() || first.contains("exit code") {
                 clause += exit.to_string().trim_start_matches(CRASH);
             }
@@ -159,9 +192,7 @@ impl Signature {
     pub fn stored(text: &str) -> Signature {
         let (check, cause) = text.split_once(": ").unwrap_or((text, ""));
         let signature = Signature::new(check, cause);
-        let (cause, detail) =
-            if signature.is_message() { detail::split(cause) } else { (cause, "") };
-        Signature::new(check, cause).with_detail(detail)
+        if signature.is_message() { signature.with_brackets() } else { signature }
     }
 
     /// The signature that an exit's status and log give.
@@ -177,7 +208,15 @@ impl Signature {
             true => detail::of_abort(log),
             false => detail::of(&message, previous.as_deref(), code),
         };
-        Signature::new(CRASH, text::of(&message)).with_detail(detail)
+        Signature::of_message(&message).with_detail(detail).at(crash_log::last_place(log))
+    }
+
+    /// Another name of a crash, if its last words are not its message.
+    pub(super) fn of_last_words(status: &str, log: &[String]) -> Option<Signature> {
+        let has_aborted = status.starts_with("SIGABRT") || status.starts_with("exit code 134");
+        let words = Signature::of_message(&crash_log::last_words(log, has_aborted)?);
+        let own = Signature::of_exit(status, log);
+        (!own.has_part(&words)).then(|| words.with_detail(own.detail))
     }
 
     /// The signature of a crash with this message.
@@ -212,7 +251,8 @@ impl Signature {
             Some(message) => (CRASH, message),
             None => (LOG_ALARMS, lines.first().cloned().unwrap_or_default()),
         };
-        Signature::new(check, text::of(&message)).with_detail(detail::of(&message, None, None))
+        let signature = Signature::new(check, text::of(&message));
+        signature.with_detail(detail::of(&message, None, None)).at(crash_log::first_place(lines))
     }
 
     /// The signature of a data race between these functions.
@@ -307,13 +347,13 @@ impl Signature {
     /// The pattern that matches this failure in another build, whose source lines may have moved.
     #[must_use]
     pub fn in_any_build(&self) -> Signature {
-        self.map(text::with_any_line)
+        Signature { place: place::in_any_build(&self.place), ..self.map(text::with_any_line) }
     }
 
     /// The source line that identifies a crash, if one does.
     pub fn line(&self) -> Option<u32> {
-        let (_, line) = self.cause.strip_suffix(']')?.rsplit_once(" [line ")?;
-        line.parse().ok()
+        let in_cause = || Some(self.cause.strip_suffix(']')?.rsplit_once(" [line ")?.1);
+        place::line(&self.place).or_else(in_cause)?.parse().ok()
     }
 
     /// Its masked form, if it has a secret. As a pattern, that matches the exact one.
@@ -384,8 +424,11 @@ impl Signature {
         // The texts come first, because looking up a check's name is slow.
         let has_cause = text::matches(&self.cause, &found.cause)
             || found.cause.split_once(" (").is_some_and(has_anomaly);
-        let has_detail = self.detail.is_empty() || text::matches(&self.detail, &found.detail);
-        has_cause && has_detail && is_same_check()
+        let has = |own: &str, found| own.is_empty() || text::matches(own, found);
+        has_cause
+            && has(&self.detail, &found.detail)
+            && has(&self.place, &found.place)
+            && is_same_check()
     }
 }
 
@@ -395,8 +438,8 @@ impl From<&str> for Signature {
         let (check, cause) = written.split_once(": ").unwrap_or((written, ""));
         let mut signature = Signature::new(check.trim(), cause.trim());
         if signature.is_message() && !signature.cause.is_empty() {
-            let (cause, detail) = detail::split(cause.trim());
-            (signature.cause, signature.detail) = (text::of_pattern(cause), detail.to_owned());
+            signature = signature.with_brackets();
+            signature.cause = text::of_pattern(&signature.cause);
             if signature.check == UNEXPECTED_EXIT {
                 CRASH.clone_into(&mut signature.check);
             }
@@ -419,11 +462,12 @@ impl From<Signature> for String {
 
 impl fmt::Display for Signature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.cause.is_empty() {
-            true => f.write_str(&self.check),
-            false if self.detail.is_empty() => write!(f, "{}: {}", self.check, self.cause),
-            false => write!(f, "{}: {} [{}]", self.check, self.cause, self.detail),
+        if self.cause.is_empty() {
+            return f.write_str(&self.check);
         }
+        write!(f, "{}: {}", self.check, self.cause)?;
+        let mut brackets = [&self.place, &self.detail].into_iter().filter(|it| !it.is_empty());
+        brackets.try_for_each(|it| write!(f, " [{it}]"))
     }
 }
 

@@ -48,7 +48,7 @@ fn a_crash_has_one_signature_as_an_exit_and_as_an_alarm() {
         ),
         (
             "thread 'worker-3' (71) panicked at /home/me/src/log.rs:12:5:\ngap after 9\nnote: run with",
-            "panicked at log.rs:#: gap after #",
+            "panicked at log.rs:#: gap after # [at line 12]",
         ),
         (
             "Traceback (most recent call last):\n  File \"a.py\", line 9, in main\n    f()\n  \
@@ -160,7 +160,7 @@ fn an_excerpt_keeps_what_identifies_a_deep_or_chained_crash() {
     for (log, expected) in [
         (go, "assignment to entry in nil map in main.apply"),
         (python, "OSError: lost in main; KeyError: 'x' in main"),
-        (survived, "panicked at a.rs:#: slow; FATAL: wal corrupt"),
+        (survived, "panicked at a.rs:#: slow; FATAL: wal corrupt [at line 1]"),
     ] {
         let checks = vec![exit("exit code 1", &log), alarm(&log)];
         assert_eq!(signatures(checks), [format!("crash: {expected}")]);
@@ -297,4 +297,28 @@ fn built_in_bugs_have_a_cause_versions_and_a_link() {
         let page = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(page);
         assert!(bug.link.starts_with("https://") || page.is_file(), "{bug:?}");
     }
+}
+
+#[test]
+fn a_place_tells_crashes_apart_and_a_pattern_without_it_matches_all() {
+    let of = |function: &str| {
+        let log = format!(
+            "panic: gap\n\ngoroutine 1 [running]:\ngo.uber.org/zap/zapcore.write(0x1)\n\t/z.go:1\n\
+             go.uber.org/zap.(*Logger).Panic(0x1)\n\t/z.go:2\na.org/raft.(*log[...]).{function}(0x1)\n\t/a.go:5"
+        );
+        Signature::of_exit("exit code 3", &crash_log::excerpt(&log))
+    };
+    let written = "crash: gap [in raft.(log).append] [with code 3]";
+    assert_eq!(of("append").to_string(), written);
+
+    for (pattern, expected) in [
+        (written, [true, false]),
+        ("crash: gap [with code 3]", [true, true]),
+        ("crash: gap", [true, true]),
+    ] {
+        let pattern = Signature::from(pattern);
+        assert_eq!(["append", "trim"].map(|it| pattern.matches(&of(it))), expected, "{pattern}");
+    }
+    let moved = Signature::from("crash: gap [at line 9]");
+    assert!(Signature::from("crash: gap [at line 7]").in_any_build().matches(&moved));
 }

@@ -185,15 +185,16 @@ impl Night {
         &'a self,
         old: &StoredFinding,
     ) -> impl Iterator<Item = &'a StoredFinding> + use<'a> {
-        let is_current =
-            old.examined.is_some() || self.examples.keys().any(|it| it.signature == old.signature);
-        let pattern = old.signature.clone();
-        let findings = self
-            .examples
-            .values()
-            .map(|it| &it.finding)
-            .filter(move |it| !is_current && it.examined.is_some());
-        findings.filter(move |it| it.names().any(|name| pattern.matches(name)))
+        let is_current = self.examples.keys().any(|it| it.signature == old.signature);
+        // Versions that recorded `examined` differ only in the places of crashes.
+        let (pattern, is_recent) = (old.signature.clone(), old.examined.is_some());
+        let is_former = move |name: &Signature| match is_recent {
+            true => pattern.is_message() && *name == pattern,
+            false => pattern.matches(name),
+        };
+        let findings = self.examples.values().map(|it| &it.finding);
+        findings
+            .filter(move |it| !is_current && it.examined.is_some() && it.names().any(&is_former))
     }
 
     /// Adds this soak's runs to the evidence on an earlier failure.

@@ -9,8 +9,10 @@ use nix::libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
 
 use super::memory_fault::{is_memory_fault, signal_of};
 use super::uncaught::is_undefined;
-use super::{PANIC_PREFIXES, ends_traceback, is_exception, is_frame, locate_crash, panic_at};
-use crate::host::ansi::without_colours;
+use super::{
+    NODE_JS, PANIC_PREFIXES, catcher, ends_traceback, identity, is_exception, is_frame,
+    locate_crash, panic_at,
+};
 use crate::host::guardian::ExitStatus;
 use crate::host::stop_signal::is_orderly;
 
@@ -32,17 +34,17 @@ pub fn has_crashed(status: ExitStatus, log: &[String]) -> bool {
     match status {
         _ if is_orderly(status) => false,
         ExitStatus::Signal { .. } => true,
+        _ if is_fatal => true,
+        _ if locate_crash(log).is_some_and(|it| catcher::is_logged_by_server(log, it[0])) => false,
         ExitStatus::Code { code } => {
-            is_fatal
-                || is_memory_fault(status, log, false)
-                || is_crash(code, &log.join("\n"), Duration::ZERO)
+            is_memory_fault(status, log, false) || is_crash(code, &log.join("\n"), Duration::ZERO)
         }
     }
 }
 
 /// Whether a process crashed, given its own stderr, and the `silence` between that and its exit.
 pub fn is_crash(code: i32, stderr: &str, silence: Duration) -> bool {
-    let lines = Vec::from_iter(stderr.lines().map(|line| without_colours(line).into_owned()));
+    let lines = identity::plain(&Vec::from_iter(stderr.lines().map(str::to_owned)));
     match code {
         0 => false,
         GO_PANIC if has_go_traceback(&lines) => true,
@@ -76,7 +78,7 @@ fn ends_with_report(lines: &[String]) -> bool {
     // Without a stack, `Error: …` is the usual form of a deliberate exit.
     let has_stack =
         lines[last + 1..].iter().any(|it| it.starts_with("    at ") || it.starts_with("\tat "));
-    let is_node_js = lines[last..].iter().any(|it| it.starts_with("Node.js v"));
+    let is_node_js = lines[last..].iter().any(|it| it.starts_with(NODE_JS));
     let is_thrown = has_stack && is_exception(lines[last].trim_start_matches("Caused by: "));
     if is_thrown || is_node_js || ends_traceback(&lines[..last]) {
         return true;

@@ -1,24 +1,27 @@
 //! Derives the text that identifies a crash, for its signature.
 //!
-//! A product's own message is distinctive enough. A runtime prints the same message for every nil
-//! dereference or missing key, so the location is added: the first function outside the runtime, or
-//! else the source line. A full log, its excerpt, and the lines after an alarm all give the same
-//! text.
+//! A runtime prints the same message for every nil dereference or missing key, so the text of such an
+//! error includes its function or its source line, and no pattern can omit them. Any other crash has
+//! its [`Place`] beside the text. A full log, its excerpt, and the lines after an alarm all give the
+//! same result.
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use super::java::Trace;
+use super::place::{self, Place};
+use super::uncaught::is_undefined;
 use super::{
-    FATAL, GAP, SIGNALS, ends_traceback, is_exception, is_frame, locate_crash, panic_at,
-    with_root_cause,
+    CONTRACT, FATAL, GAP, SIGNALS, TRACE_LINES, ends_traceback, is_exception, is_frame,
+    locate_crash, node_js_error, panic_at, python, with_root_cause,
 };
 use crate::host::ansi::without_colours;
 
 /// Marks a message that may be unrelated to the exit.
 pub const LAST_LINE: &str = " [last line]";
 
-/// How many lines are searched for a message's stack frame.
-const TRACE_LINES: usize = 80;
+/// A signature has no room for a longer line.
+const ASSERTION_BYTES_MAX: usize = 240;
 /// How many of a log's last messages are searched for a diagnostic.
 const FINAL_MESSAGES: usize = 3;
 
@@ -44,10 +47,9 @@ const RUST_STOCK: &[&str] = &[
     "entered unreachable code",
     "not implemented",
 ];
+/// Node.js puts a code after the names of its own errors.
+const NODE_JS_CODE: &str = "Error [ERR_";
 const JAVA_RUNTIME: &[&str] = &["java.", "jdk.", "sun.", "scala.", "kotlin."];
-/// Python separates chained exceptions by one of these.
-const PYTHON_CHAIN: &[&str] =
-    &["The above exception was the direct", "During handling of the above"];
 /// Lower-case words that mark a line as a diagnostic.
 const DIAGNOSTIC: &[&str] = &[
     "abort",
@@ -77,8 +79,29 @@ fn starts_with_any(text: &str, prefixes: &[&str]) -> bool {
     prefixes.iter().any(|prefix| text.starts_with(prefix))
 }
 
+/// The lines without colours and exception groups.
 pub(super) fn plain(log: &[String]) -> Vec<String> {
-    log.iter().map(|line| without_colours(line).into_owned()).collect()
+    python::ungrouped(log.iter().map(|line| without_colours(line).into_owned()).collect())
+}
+
+/// Replaces the long signature of a C++ template in a failed assertion or contract with its name.
+pub(super) fn abridged(line: &str) -> Cow<'_, str> {
+    let parts = || match line.split_once(CONTRACT) {
+        Some((_, rest)) => {
+            let (function, condition) = rest.rsplit_once(" at ")?;
+            Some((CONTRACT, function, format!(" at {condition}")))
+        }
+        None => {
+            let (head, condition) = line.split_once(": Assertion ")?;
+            let (location, function) = head.rsplit_once(": ")?;
+            Some((&head[..location.len() + 2], function, format!(": Assertion {condition}")))
+        }
+    };
+    let Some((start, function, end)) = parts().filter(|_| line.len() > ASSERTION_BYTES_MAX) else {
+        return line.into();
+    };
+    let name = function.split('(').next().and_then(|it| it.rsplit([':', ' ']).next());
+    format!("{start}{}{end}", name.unwrap_or_default()).into()
 }
 
 /// Identifies the crash at the end of a log. `None` if the log has no crash message.
@@ -89,6 +112,28 @@ pub fn identify(log: &[String]) -> Option<String> {
         Some(trace) => trace.identity(&lines),
         None => identity(&lines, &located),
     })
+}
+
+/// Where the crash at the end of a log happened.
+pub fn last_place(log: &[String]) -> Option<Place> {
+    let lines = plain(log);
+    Some(place::find(&lines, locate_crash(&lines)?[0])?.1)
+}
+
+/// The same for the report that begins at the first line.
+pub fn first_place(report: &[String]) -> Option<Place> {
+    let lines = plain(report);
+    Some(place::find(&lines, locate_first(&lines)?[0])?.1)
+}
+
+/// The last line before an abort, or the error of Node.js, as a reader of the log would quote it.
+pub fn last_words(log: &[String], has_aborted: bool) -> Option<String> {
+    let lines = plain(log);
+    match node_js_error(&lines) {
+        Some(at) if is_exception(&lines[at]) => None,
+        Some(_) => identify_plain(log, true).filter(|it| !it.starts_with('}')),
+        None => identify_plain(log, false).filter(|_| has_aborted),
+    }
 }
 
 /// Whether a log ends with a panic, an assertion or a report that names this function. Any other
@@ -119,21 +164,6 @@ pub fn identify_plain(log: &[String], has_exited: bool) -> Option<String> {
     last.find(is_diagnostic).cloned().or_else(marked)
 }
 
-/// The part of a report from its last Python traceback on, if those are a chain of exceptions. Only the
-/// last of them was not caught.
-pub fn last_of_chain(mut report: &[String]) -> &[String] {
-    while report.first().is_some_and(|it| it.contains("Traceback (")) {
-        let mut messages = (1..report.len()).filter(|at| !is_frame(&report[*at])).skip(1);
-        match (messages.next(), messages.next()) {
-            (Some(link), Some(next)) if starts_with_any(&report[link], PYTHON_CHAIN) => {
-                report = &report[next..]
-            }
-            _ => break,
-        }
-    }
-    report
-}
-
 /// The message before the one that identifies an exit, unless that has a stack trace or a panic's prefix.
 pub fn previous_message(log: &[String], message: &str) -> Option<String> {
     let lines = plain(log);
@@ -146,23 +176,27 @@ pub fn previous_message(log: &[String], message: &str) -> Option<String> {
 /// Identifies the crash whose report begins at the first line. `None` if no report begins there.
 pub fn identify_first(log: &[String]) -> Option<String> {
     let lines = plain(log);
-    let first = lines.first()?;
-    if let Some(trace) = Trace::at(&lines, 0) {
-        return Some(trace.identity(&lines));
+    lines.first()?;
+    match Trace::at(&lines, 0) {
+        Some(trace) => Some(trace.identity(&lines)),
+        None => Some(identity(&lines, &locate_first(&lines)?)),
     }
+}
 
+/// The lines that state the error of a report.
+fn locate_first(lines: &[String]) -> Option<Vec<usize>> {
+    let first = lines.first()?;
     let is_crash = || {
-        is_exception(first) || [SIGNALS, FATAL, &["panic: "]].iter().any(|it| has_any(first, it))
+        let markers = [SIGNALS, FATAL, &["panic: ", "panic serving ", NODE_JS_CODE]];
+        is_exception(first) || markers.iter().any(|it| has_any(first, it)) || is_undefined(first)
     };
     // Later lines belong to other events.
     let end = 1 + lines[1..].iter().take_while(|line| is_trace(line)).count();
-    let located = match panic_at(&lines, 0) {
-        Some(panic) => panic,
-        None if is_crash() => with_root_cause(&lines[..end], 0),
-        None if first.contains("Traceback (") && end < lines.len() => vec![end],
-        None => return None,
-    };
-    Some(identity(&lines, &located))
+    match panic_at(lines, 0) {
+        Some(panic) => Some(panic),
+        None if is_crash() => Some(with_root_cause(&lines[..end], 0)),
+        None => (first.contains("Traceback (") && end < lines.len()).then(|| vec![end]),
+    }
 }
 
 /// Whether `line` continues the stack trace of the partial crash `report`.
@@ -181,17 +215,25 @@ fn is_trace(line: &str) -> bool {
 /// The lines besides the message that an excerpt must keep for [`identify`].
 pub(super) fn context(lines: &[String], located: &[usize]) -> Vec<usize> {
     let Some(&at) = located.first() else { return Vec::new() };
+    let shown = place::find(lines, at).map_or(at, |(shown, _)| shown);
+    let to_place = at.min(shown)..=at.max(shown);
     if !ends_traceback(&lines[..at]) {
+        // The caret of Node.js precedes its error.
+        let caret = node_js_error(lines).into_iter().flat_map(|it| it.saturating_sub(2)..it);
         let of_java = Trace::at(lines, at).map(|it| it.context(lines)).unwrap_or_default();
         return frame(lines, at)
             .into_iter()
             .flat_map(|(frame, _)| at..=frame)
             .chain(of_java)
+            .chain(to_place)
+            .chain(caret)
             .collect();
     }
     let with_frame = |at: usize| python_frame(lines, at).unwrap_or(at)..at + 1;
     let chained = python_cause(lines, at).into_iter().flat_map(|it| with_frame(it.start).chain(it));
-    with_frame(at).chain(chained).collect()
+    // The first frame and the record before it show who caught the exception.
+    let start = python::frames(lines, at).first().map(|it| it.at.saturating_sub(2)..=it.at);
+    with_frame(at).chain(chained).chain(to_place).chain(start.into_iter().flatten()).collect()
 }
 
 fn identity(lines: &[String], located: &[usize]) -> String {
@@ -204,7 +246,7 @@ fn identity(lines: &[String], located: &[usize]) -> String {
             .collect::<Vec<_>>()
             .join("; ");
     }
-    let first = lines[at].trim();
+    let first = &*abridged(lines[at].trim());
     let thread = first.strip_prefix("Exception in thread \"").and_then(|it| it.split_once("\" "));
     let mut text = thread.map_or(first, |(_, exception)| exception).to_owned();
     if let Some((_, function)) = frame(lines, at) {
@@ -252,6 +294,10 @@ fn frame(lines: &[String], at: usize) -> Option<(usize, &str)> {
             (!name.is_empty()).then_some((at, name))
         });
     }
+    let is_of_node_js = node_js_error(lines) == Some(at) || lines[at].contains(NODE_JS_CODE);
+    if is_of_node_js && !is_exception(&lines[at]) {
+        return None;
+    }
     let calls = after.map_while(|(at, line)| Some((at, line.trim_start().strip_prefix("at ")?)));
     let mut names = calls.filter_map(|(at, call)| Some((at, call.split_once('(')?.0.trim_end())));
     let (at, name) = names.find(|(_, name)| !starts_with_any(name, JAVA_RUNTIME))?;
@@ -277,11 +323,10 @@ fn python_exception(lines: &[String], at: usize) -> String {
     }
 }
 
-/// For a chained exception at line `at`: the lines from its cause to the [`PYTHON_CHAIN`]
-/// separator.
+/// For a chained exception at line `at`: the lines from its cause to the separator.
 fn python_cause(lines: &[String], at: usize) -> Option<Range<usize>> {
     let is_trace = |line: &String| is_frame(line) || line.starts_with("Traceback (");
     let link = lines[..at].iter().rposition(|line| !is_trace(line))?;
     let root = lines[..link].iter().rposition(|line| !line.is_empty())?;
-    starts_with_any(&lines[link], PYTHON_CHAIN).then_some(root..link + 1)
+    python::is_chain_link(&lines[link]).then_some(root..link + 1)
 }

@@ -6,7 +6,7 @@
 
 use tracer::jvm::{is_of_jdk, is_own_class};
 
-use super::{GAP, is_disconnection, is_frame};
+use super::{ErrorKind, GAP, is_frame};
 use crate::host::ansi::without_colours;
 
 const CAUSED_BY: &str = "Caused by: ";
@@ -112,7 +112,7 @@ fn ends_thread(previous: &str, line: &str) -> bool {
 }
 
 /// The class and method of a frame. Logback appends the jar, and a class loader or module may precede it.
-fn call(line: &str) -> Option<&str> {
+pub(super) fn call(line: &str) -> Option<&str> {
     let (name, source) = line.trim_start().strip_prefix("at ")?.split_once('(')?;
     let name = name.split("/0x").next()?.rsplit('/').next()?;
     // Node.js has a space before the parenthesis, and .NET has parameters in it.
@@ -228,6 +228,7 @@ pub(super) fn cause_of_shutdown(lines: &[String]) -> Option<Trace> {
     }
 
     // The earliest of those that are likeliest to be no mere consequence, and to have ended the process.
+    let is_disconnection = |error: &str| ErrorKind::of(error, &[]).may_follow_shutdown();
     let ranked = found
         .into_iter()
         .rev()

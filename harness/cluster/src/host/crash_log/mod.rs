@@ -5,25 +5,29 @@
 //! exits; for a child process, [`is_crash`] does; and after the stop signal, [`has_crashed`].
 //! [`UncaughtReader`] finds the errors that a node survives.
 
+mod catcher;
 mod fatal;
 mod identity;
 pub mod java;
+mod kind;
 mod memory_fault;
+mod place;
+mod python;
 mod race;
 mod uncaught;
 
 use std::collections::BTreeSet;
 
-use crate::host::ansi::without_colours;
-
 pub use fatal::{has_crashed, is_crash};
 pub use identity::{
-    LAST_LINE, continues, identify, identify_first, identify_plain, is_distinctive, last_of_chain,
-    previous_message,
+    LAST_LINE, continues, first_place, identify, identify_first, identify_plain, is_distinctive,
+    last_place, last_words, previous_message,
 };
+pub use kind::ErrorKind;
 pub use memory_fault::{is_memory_fault, signal_of};
+pub use place::Place;
 pub use race::{MUTEX_MISUSE, RACE, Race};
-pub use uncaught::{Uncaught, UncaughtReader, is_disconnection};
+pub use uncaught::{Opening, Uncaught, UncaughtReader, kind_of_error};
 
 /// Lines that an excerpt keeps from the cause onwards, and from the end of the log.
 const CAUSE_LINES: usize = 10;
@@ -36,8 +40,15 @@ const CAUSE_CHARS_MAX: usize = 600;
 /// Servers log exceptions and survive them, so an exception counts as the cause only if it is
 /// within this many messages of the end of the log.
 const RECENT_MESSAGES: usize = 10;
+/// How many lines are searched for a message's stack frame.
+const TRACE_LINES: usize = 80;
 /// Stands for omitted lines in an excerpt.
 const GAP: &str = "...";
+
+/// The words of libstdc++ for a violated contract.
+const CONTRACT: &str = "contract violation in function ";
+/// The last line of Node.js after an uncaught exception begins with this.
+const NODE_JS: &str = "Node.js v";
 
 /// Panics and assertions: a marker, and whether the message continues on the next line.
 const PANICS: &[(&str, bool)] = &[
@@ -54,15 +65,22 @@ const PANICS: &[(&str, bool)] = &[
     ("TRAP: ", false),
     ("PANIC: ", false),
     // C++ runtimes
+    (CONTRACT, false),
     ("terminate called ", false),
     ("terminating due to uncaught exception", false),
 ];
 /// Panic markers at the start of a line: Go, CPython, Rust's allocator.
 const PANIC_PREFIXES: &[&str] =
     &["panic: ", "fatal error: ", "Fatal Python error: ", "memory allocation of "];
-/// Rust panics that are caused by an earlier panic.
-const SECONDARY: &[&str] =
-    &["PoisonError", "JoinError::Panic", "Any { .. }", "cannot unwind", "panic in a destructor"];
+/// Panics that are caused by an earlier panic, and the end of a process that violated a contract.
+const SECONDARY: &[&str] = &[
+    "PoisonError",
+    "JoinError::Panic",
+    "Any { .. }",
+    "cannot unwind",
+    "panic in a destructor",
+    "terminate called without an active exception",
+];
 /// Reports of sanitizers and signal handlers, which may follow a failed assertion.
 const SIGNALS: &[&str] = &[
     "ERROR: AddressSanitizer",
@@ -85,7 +103,7 @@ const FRAME_PREFIXES: &[&str] = &[
     "created by ",
     "stack backtrace:",
     "note: ",
-    "Node.js v",
+    NODE_JS,
     "(Use `node ",
 ];
 
@@ -123,9 +141,15 @@ pub fn shows_defect(log: &[String]) -> bool {
 
 /// The cause of the exit, on one line: the crash message, or else the last message.
 pub fn cause(log: &[String]) -> Option<String> {
-    let lines: Vec<String> = log.iter().map(|line| without_colours(line).into_owned()).collect();
-    let parts: Vec<&str> = locate(&lines).into_iter().map(|at| lines[at].trim()).collect();
+    let lines = identity::plain(log);
+    let parts =
+        Vec::from_iter(locate(&lines).into_iter().map(|at| identity::abridged(lines[at].trim())));
     (!parts.is_empty()).then(|| parts.join(" ").chars().take(CAUSE_CHARS_MAX).collect())
+}
+
+/// The last messages of a log, without stack frames.
+pub fn last_messages(log: &[String]) -> impl Iterator<Item = &String> {
+    log.iter().rev().filter(|it| !is_frame(it)).take(RECENT_MESSAGES)
 }
 
 /// The first line of the crash report in a log. A stack trace or a banner may precede the cause.
@@ -157,7 +181,7 @@ pub fn innermost_frames(log: &[String]) -> Vec<String> {
 /// The lines of a log that are kept with a finding: the cause, its first frames, and the tail.
 pub fn excerpt(log: &str) -> Vec<String> {
     let lines = log.lines().filter(|line| !protocol::state::StateLine::is_in(line));
-    let lines: Vec<String> = lines.map(|line| without_colours(line).into_owned()).collect();
+    let lines = identity::plain(&Vec::from_iter(lines.map(str::to_owned)));
     let located = locate(&lines);
     let mut kept: BTreeSet<usize> = located.iter().copied().collect();
     if let Some(&first) = kept.first() {
@@ -192,6 +216,9 @@ fn locate_crash(lines: &[String]) -> Option<Vec<usize>> {
     if lines.last().is_some_and(|it| it.starts_with(java::OUT_OF_MEMORY)) {
         return Some(vec![lines.len() - 1]);
     }
+    if let Some(error) = node_js_error(lines) {
+        return Some(vec![error]);
+    }
 
     let last = locate_last_report(lines);
     // The JVM's report of a signal, or a native library's assertion, says more than an exception.
@@ -205,6 +232,16 @@ fn locate_crash(lines: &[String]) -> Option<Vec<usize>> {
 
     let Some(trace) = java::cause_of_shutdown(lines) else { return last };
     Some(BTreeSet::from(trace.ends()).into_iter().collect())
+}
+
+/// The first line of what ended Node.js. Any value can be thrown, so only its position tells: it
+/// follows the source line that threw it, which a caret marks.
+fn node_js_error(lines: &[String]) -> Option<usize> {
+    let is_blank = |at: &usize| lines[*at].trim().is_empty();
+    let last =
+        (0..lines.len()).rfind(|at| !is_blank(at)).filter(|at| lines[*at].starts_with(NODE_JS))?;
+    let is_caret = |at: &usize| !is_blank(at) && lines[*at].trim().bytes().all(|it| it == b'^');
+    (((0..last).rfind(is_caret)? + 1)..last).find(|at| !is_blank(at))
 }
 
 /// The last panic or signal, or else a recent exception or fatal record.

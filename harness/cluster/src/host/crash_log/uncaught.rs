@@ -1,142 +1,132 @@
 //! Finds the errors that a runtime or a sanitizer reports while the node goes on running.
 //!
-//! A thread that dies takes its work with it, and nothing else may show that. Only a runtime's own
-//! words count, because a server also logs the stack traces of exceptions that it has caught.
+//! A thread that dies takes its work with it, and nothing else may show that. A server also logs the
+//! stacks of errors that it has caught, so a report counts only by the runtime's own words, or by
+//! who [caught](catcher) it.
 
-use super::memory_fault::names_fault;
-use super::{PANIC_PREFIXES, Race, java};
+use super::catcher::{self, Catcher};
+use super::python::{self, TRACEBACK};
+use super::{ErrorKind, PANIC_PREFIXES, Race, identify_first, identity, is_frame, java};
 use crate::host::ansi::without_colours;
 
 /// Python prints a traceback at most this many lines after the words that say whose it is.
 const HEADER_LINES: u32 = 8;
 
-const TRACEBACK: &str = "Traceback (most recent call last)";
-/// What `_thread` and asyncio print before the traceback of an error that no code has caught.
-const PYTHON_DEATHS: [&str; 2] = [" in thread started by", "Task exception was never retrieved"];
-/// A traceback begins in the function that caught the error. In these it has escaped a thread, a
-/// callback or a child process, whatever words a hook of the program puts before it.
-const PYTHON_CATCHERS: [[&str; 2]; 3] = [
-    ["/threading.py", "in _bootstrap_inner"],
-    ["/asyncio/events.py", "in _run"],
-    ["/multiprocessing/process.py", "in _bootstrap"],
+/// What `_thread` and asyncio print before the traceback of an error that has ended a thread or a task.
+const PYTHON_DEATHS: [&str; 3] = [
+    " in thread started by",
+    "Task exception was never retrieved",
+    "Unhandled exception in client_connected_cb",
 ];
-/// What Ruby prints for a thread, and Node.js for a promise.
-const OTHER_DEATHS: [&str; 2] =
-    ["terminated with exception (report_on_exception", "UnhandledPromiseRejectionWarning: Error"];
+/// What Ruby prints for a thread, Node.js for a promise, and C++ for a contract.
+const OTHER_DEATHS: [&str; 3] = [
+    "terminated with exception (report_on_exception",
+    "UnhandledPromiseRejectionWarning: Error",
+    super::CONTRACT,
+];
 /// The sanitizers whose reports prove undefined behaviour. [`Race`] reads those of races.
 const SANITIZERS: [&str; 3] =
     ["ERROR: AddressSanitizer: ", "ERROR: HWAddressSanitizer: ", "WARNING: MemorySanitizer: "];
 /// The last words of a C or C++ process, and a shell's words for them.
 const PROCESS_DEATHS: [&str; 4] =
     [": Assertion `", "terminate called ", "Segmentation fault", "Aborted (core dumped)"];
-/// What a thread gets if a shutdown interrupts it, or closes its connection or its channel: the ends
-/// of the names of error types, and lower-case messages.
-const DISCONNECTION_TYPES: &[&str] = &[
-    // Java
-    "AsynchronousCloseException",
-    "CancellationException",
-    "CancelledKeyException",
-    "ClosedByInterruptException",
-    "ClosedChannelException",
-    "ClosedException",
-    "ClosedSelectorException",
-    "ConnectException",
-    "EOFException",
-    "InterruptedException",
-    "InterruptedIOException",
-    "RejectedExecutionException",
-    "SocketException",
-    "SocketTimeoutException",
-    // Python
-    "BrokenPipeError",
-    "CancelledError",
-    "ConnectionAbortedError",
-    "ConnectionError",
-    "ConnectionRefusedError",
-    "ConnectionResetError",
-    "EOFError",
-    "InterruptedError",
-    "KeyboardInterrupt",
-    // Rust
-    "ChannelClosed",
-    "RecvError",
-    "SendError",
-];
-const DISCONNECTIONS: &[&str] = &[
-    "connection reset",
-    "connection refused",
-    "broken pipe",
-    "bad file descriptor",
-    "unexpectedeof",
-    "stream closed",
-    "closed file",
-    "closed network connection",
-    "context canceled",
-    ": interrupted",
-    "server closed",
-    "terminating connection due to administrator command",
-    "is shutting down",
-    "value: cancel",
-    "joinerror::cancelled",
-    "value: closed",
-    "value: disconnected",
-    "after interpreter shutdown",
-];
 
 /// What a report shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Uncaught {
-    /// A thread or a task has died, or a sanitizer has seen undefined behaviour.
+    /// A thread, a task or a handler has died, or a sanitizer has seen undefined behaviour.
     Error,
     /// A process may have crashed. The node may also be quoting such words.
     Process,
-    /// A leak, a possible deadlock or a lack of threads, which may be harmless or the host's fault.
+    /// A leak, a possible deadlock or a lack of threads, which may be harmless or the host's fault. Or a
+    /// defect that the server may have caught itself.
     Hazard,
+}
+
+/// The beginning of a report, which its later lines may show to be harmless.
+pub struct Opening {
+    /// Its lines so far. A record in JSON has all of them.
+    pub text: String,
+    /// `None` if only its stack can tell.
+    kind: Option<Uncaught>,
+    /// The two lines before it.
+    record: String,
 }
 
 /// Reads a log line by line.
 #[derive(Default)]
 pub struct UncaughtReader {
-    /// The last line that is not blank.
+    /// The last line that is not blank, and the one before.
     previous: String,
+    earlier: String,
     /// For how many more lines a Python traceback would be that of a dead thread.
     header_lines: u32,
-    /// Whether the latest thread's header has been reported, and its catcher is still to come.
-    awaits_catcher: bool,
+    /// Whether only frames have followed a traceback's first line.
+    is_in_traceback: bool,
 }
 
 impl UncaughtReader {
-    /// The report that begins in this line, and its text so far. A record in JSON has all of it.
-    pub fn read(&mut self, line: &str) -> Option<(Uncaught, String)> {
+    /// The report that begins in this line.
+    pub fn read(&mut self, line: &str) -> Option<Opening> {
         let found = match java::uncaught(&self.previous, line) {
-            Some(trace) if trace.contains("native thread") => Some((Uncaught::Hazard, trace)),
-            Some(trace) => Some((Uncaught::Error, trace)),
-            None if self.is_new_escape(line) => {
-                Some((Uncaught::Error, format!("{}\n{line}", self.previous.trim_end())))
-            }
-            None => self.kind_of(line).map(|kind| (kind, line.to_owned())),
+            Some(trace) if trace.contains("native thread") => Some((Some(Uncaught::Hazard), trace)),
+            Some(trace) => Some((Some(Uncaught::Error), trace)),
+            None => match self.kind_of(line) {
+                Some(kind) => Some((Some(kind), line.to_owned())),
+                None => self.logged_error(line).map(|text| (None, text)),
+            },
         };
 
-        self.awaits_catcher |= is_thread_header(line);
         self.header_lines = match found {
-            Some(_) => 0,
-            None if is_python_header(line) => HEADER_LINES,
-            None => self.header_lines.saturating_sub(1),
+            Some((Some(_), _)) => 0,
+            _ if is_python_header(line) => HEADER_LINES,
+            _ => self.header_lines.saturating_sub(1),
         };
+        self.is_in_traceback = line.contains(TRACEBACK) && !python::is_in_group(line)
+            || self.is_in_traceback && line.starts_with(' ') && !python::is_in_group(line);
+        let opening = found.map(|(kind, text)| {
+            let record = match line.starts_with('{') {
+                true => line.split("\\n").next().unwrap_or(line).replace('"', " "),
+                false => format!("{}\n{}", self.earlier, self.previous),
+            };
+            Opening { text, kind, record }
+        });
         if !line.trim().is_empty() {
+            std::mem::swap(&mut self.earlier, &mut self.previous);
             line.clone_into(&mut self.previous);
         }
-        found
+        opening
     }
 
-    /// Whether the line is the first frame of an uncaught error that had no header.
-    fn is_new_escape(&mut self, line: &str) -> bool {
-        let is_catcher = |[file, function]: &[&str; 2]| {
-            line.trim_end().ends_with(function) && line.contains(file)
+    /// The start of an error's report that anybody may have logged.
+    fn logged_error(&self, line: &str) -> Option<String> {
+        let begins_report = |line: &str| {
+            let is_recovered = || {
+                let line = line.to_lowercase();
+                line.contains("panic serving") || line.contains("panic") && line.contains("recover")
+            };
+            let is_defect = || {
+                let name = line.trim_start().split([':', ' ', '\n']).next().unwrap_or_default();
+                (name.ends_with("Error") || name.ends_with("Exception"))
+                    && ErrorKind::of(line, &[]).is_defect()
+            };
+            line.contains(TRACEBACK) && !python::is_in_group(line)
+                || (line.contains("anic") || line.contains("ANIC"))
+                    && !is_frame(line)
+                    && is_recovered()
+                || is_defect()
         };
-        PYTHON_CATCHERS.iter().any(is_catcher)
-            && self.previous.contains(TRACEBACK)
-            && !std::mem::take(&mut self.awaits_catcher)
+
+        if line.starts_with('{') {
+            let has_stack = ["\\n  File ", "\\ngoroutine ", "\\n\\tat ", "\\n    at "];
+            has_stack.iter().find(|it| line.contains(**it))?;
+            return text_in(&serde_json::from_str(line).ok()?, &begins_report);
+        }
+        // Python's exception follows its frames, and a chained traceback continues its report.
+        let is_continued = self.is_in_traceback && !line.contains(TRACEBACK)
+            || python::is_chain_link(&self.previous)
+            || python::is_in_group(line);
+        (!is_continued && begins_report(&without_colours(line))).then(|| line.to_owned())
     }
 
     fn kind_of(&self, line: &str) -> Option<Uncaught> {
@@ -158,23 +148,55 @@ impl UncaughtReader {
     }
 }
 
-impl Uncaught {
-    /// Whether the lines of a report show that the program caught the error itself. Go's runtime
-    /// follows a panic with a stack, and never takes that from `debug.Stack`.
-    pub fn was_caught(report: &[String]) -> bool {
-        let mut stack = report.iter().skip_while(|it| !it.starts_with("goroutine "));
-        is_go_panic(&report[0]) && stack.nth(1).is_none_or(|it| it.starts_with("runtime/debug."))
+impl Opening {
+    /// Its kind and its error's lines, unless the server's own code caught it. `report` has its
+    /// first lines, and any that follow.
+    pub fn conclude(&self, report: &[String]) -> Option<(Uncaught, Vec<String>)> {
+        let mut report = identity::plain(report);
+        report[0] = report[0].trim_start().to_owned();
+        let report = python::last_of_chain(&report).to_vec();
+        if let Some(kind) = self.kind {
+            return (!is_recovered(&report)).then_some((kind, report));
+        }
+
+        // A panic is Go's assertion.
+        let is_defect = || report[0].contains("anic") || kind_of_error(&report).is_defect();
+        let kind = match catcher::of(&self.record, &report) {
+            Catcher::Nobody => Uncaught::Error,
+            Catcher::Framework if is_defect() => Uncaught::Error,
+            Catcher::Unclear if is_defect() => Uncaught::Hazard,
+            Catcher::Framework | Catcher::Unclear | Catcher::Server => return None,
+        };
+        Some((kind, report))
     }
 }
 
-/// Whether an error says that a thread was interrupted, or lost its connection or its channel.
-pub fn is_disconnection(error: &str) -> bool {
-    let lower = error.to_lowercase();
-    let is_defect = names_fault(error) || lower.contains("assert");
-    let mut words = error.split(|it: char| !it.is_alphanumeric());
-    let has_type = words.any(|word| DISCONNECTION_TYPES.iter().any(|it| word.ends_with(it)));
+/// The kind of the error whose report begins at the first line.
+pub fn kind_of_error(report: &[String]) -> ErrorKind {
+    let message = identify_first(report).unwrap_or_else(|| report[0].clone());
+    // The function at the end of the message is no part of the error.
+    let error = match message.rsplit_once(" in ") {
+        Some((error, function)) if !function.contains(' ') => error,
+        _ => &message,
+    };
+    let stack = report[1..].iter().take_while(|it| is_frame(it)).count();
+    ErrorKind::of(error, &report[..=stack])
+}
 
-    (has_type || DISCONNECTIONS.iter().any(|it| lower.contains(it))) && !is_defect
+/// Whether the program printed a panic itself. Go's runtime follows one with a stack, and never takes
+/// that from `debug.Stack`.
+fn is_recovered(report: &[String]) -> bool {
+    let mut stack = report.iter().skip_while(|it| !it.starts_with("goroutine "));
+    is_go_panic(&report[0]) && stack.nth(1).is_none_or(|it| it.starts_with("runtime/debug."))
+}
+
+/// A text of several lines in a record, from its first wanted line on.
+fn text_in(value: &serde_json::Value, is_start: &dyn Fn(&str) -> bool) -> Option<String> {
+    if let Some(fields) = value.as_object() {
+        return fields.values().find_map(|it| text_in(it, is_start));
+    }
+    let lines = value.as_str()?.lines().skip_while(|it| !is_start(it));
+    Some(Vec::from_iter(lines)).filter(|it| it.len() > 1).map(|it| it.join("\n"))
 }
 
 /// The JVM quotes the name of the thread, and Python does not.
@@ -221,7 +243,10 @@ mod tests {
 
     fn reports(log: &str) -> Vec<Uncaught> {
         let mut reader = UncaughtReader::default();
-        log.lines().filter_map(|line| Some(reader.read(line)?.0)).collect()
+        let lines = Vec::from_iter(log.lines().map(str::to_owned));
+        let report =
+            |(at, line): (usize, &String)| Some(reader.read(line)?.conclude(&lines[at..])?.0);
+        lines.iter().enumerate().filter_map(report).collect()
     }
 
     #[test]
@@ -281,31 +306,63 @@ mod tests {
         }
         assert_eq!(reports("run.sh: line 3: 7 Segmentation fault ./a"), [Uncaught::Process]);
 
-        let panic =
-            |call: &str| ["panic: gap", "", "goroutine 1 [running]:", call].map(String::from);
-        assert!(Uncaught::was_caught(&panic("runtime/debug.Stack()")));
-        assert!(!Uncaught::was_caught(&panic("main.apply()")));
+        let panic = |call: &str| reports(&format!("panic: gap\n\ngoroutine 1 [running]:\n{call}"));
+        assert_eq!(panic("runtime/debug.Stack()"), []);
+        assert_eq!(panic("main.apply()"), [Uncaught::Process]);
     }
 
+    /// The table of real servers has only the standard libraries.
     #[test]
-    fn a_disconnection_is_known_by_its_type_or_by_its_exact_words() {
-        for error in [
-            "java.io.IOException: Stream closed",
-            "ConnectionAbortedError",
-            "panic: context canceled",
-            "`Err` value: RecvError",
-            "KeyboardInterrupt",
-            "FATAL http: Server closed",
+    fn a_defect_that_a_framework_caught_is_a_report() {
+        let python = |catcher: &str, raiser: &str, error: &str| {
+            format!(
+                "Traceback (most recent call last):\n  File \"{catcher}.py\", line 1, in run\n  \
+                 File \"{raiser}.py\", line 2, in put\n{error}: gap"
+            )
+        };
+        let go = |recoverer: &str| {
+            format!(
+                "panic recovered: gap\ngoroutine 7 [running]:\na.org/web.Recover.func1()\n\t{recoverer}.go:1\n\
+                 panic({{0x1}})\n\t/go/src/runtime/panic.go:1\nmain.put()\n\t/src/main.go:2"
+            )
+        };
+        let java = |logger: &str| {
+            format!(
+                "WARN {logger} - failed\njava.lang.AssertionError: gap\n\tat a.Store.put(S.java:1)\n\
+                 \tat io.netty.channel.Pipeline$Head.read(P.java:2)"
+            )
+        };
+        let javascript = |caller: &str| {
+            format!(
+                "AssertionError [ERR_ASSERTION]: gap\n    at put (/a.js:1:2)\n    at run ({caller}.js:3:4)"
+            )
+        };
+        let (web, raft) = ("/v/site-packages/web/app", "/v/site-packages/raft/log");
+        let in_json = |log: String| serde_json::json!({ "stack": log }).to_string();
+        let (error, none) = (&[Uncaught::Error][..], &[][..]);
+
+        for (log, expected) in [
+            (python(web, "/a", "AssertionError"), error),
+            (python(web, raft, "IndexError"), error),
+            (python("/vendor/flask/app", "/a", "AssertionError"), error),
+            (python(web, "/a", "ValueError"), none),
+            (python(raft, raft, "AssertionError"), none),
+            (python("/a", raft, "AssertionError"), none),
+            (python("/lib/python3.15/concurrent/futures/thread", "/a", "AssertionError"), none),
+            (go("/mod/a.org/web@v1.2.0/recover"), error),
+            (go("/src/web/recover"), none),
+            (java("i.n.channel.Pipeline"), error),
+            (java("a.Store"), none),
+            (javascript("/node_modules/router/layer"), &[Uncaught::Hazard]),
+            (javascript("/b"), none),
         ] {
-            assert!(is_disconnection(error), "{error}");
+            assert_eq!(reports(&log), expected, "{log}");
         }
-        for error in [
-            "the index fell in state Closed",
-            "Interrupt received",
-            "SenderStateCorruptException",
-            "AssertionError: Broken pipe",
-        ] {
-            assert!(!is_disconnection(error), "{error}");
-        }
+
+        let opening =
+            UncaughtReader::default().read(&in_json(python(web, "/a", "AssertionError"))).unwrap();
+        assert!(
+            opening.conclude(&Vec::from_iter(opening.text.lines().map(str::to_owned))).is_some()
+        );
     }
 }

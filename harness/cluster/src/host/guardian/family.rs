@@ -2,11 +2,12 @@
 //!
 //! Errors of single signals are ignored. Callers confirm the effect instead.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
-use super::process::{Process, descendants_of};
+use super::process::{Process, ProcessId, descendants_of};
 
 /// The limit on rescans for processes that were forked while a signal was being sent. A stopped
 /// process cannot fork, so two or three rounds suffice in practice.
@@ -19,6 +20,15 @@ const PARENT_POLL: Duration = Duration::from_micros(100);
 /// The living descendants, parents first.
 pub(super) fn living(ancestor: i32) -> Vec<Process> {
     descendants_of(ancestor).into_iter().filter(Process::is_alive).collect()
+}
+
+/// The descendants that listen on a TCP port. A child that has only inherited the socket is left out.
+pub(super) fn listeners(ancestor: i32) -> Vec<ProcessId> {
+    let mut seen = BTreeSet::new();
+    let mut has_new_socket = |process: &Process| {
+        process.listening_sockets().into_iter().filter(|it| seen.insert(*it)).count() > 0
+    };
+    living(ancestor).iter().filter(|it| has_new_socket(it)).map(Process::id).collect()
 }
 
 /// Sends a stop signal once. It spares the processes that a shutdown starts in response.

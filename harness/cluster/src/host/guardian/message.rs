@@ -138,6 +138,9 @@ pub struct Exited {
     /// exit after `Terminate`. An exit code after `Kill` does not count: a process cannot call
     /// exit(2) after SIGKILL, so it was already exiting.
     pub by_us: bool,
+    /// Whether `Kill` followed `Terminate`, and found the process that had listened on a TCP port.
+    /// Without a listener, the main process counts.
+    pub was_server_killed: bool,
     /// The descendants that were killed with the node or after its exit.
     pub descendants_killed: u32,
     /// The descendants that still existed `LINGER_MAX` after SIGKILL, because they are in

@@ -54,6 +54,26 @@ impl Process {
             .any(|thread| !matches!(thread.state, 'T' | 't' | 'D' | 'Z' | 'X' | 'x'))
     }
 
+    /// The inodes of its listening TCP sockets; see proc_net(5).
+    pub(super) fn listening_sockets(&self) -> Vec<u64> {
+        const TCP_LISTEN: &str = "0A";
+
+        let table = |name| fs::read_to_string(format!("/proc/{}/net/{name}", self.pid));
+        let tables = String::from_iter(["tcp", "tcp6"].into_iter().flat_map(table));
+        let listening = Vec::from_iter(tables.lines().filter_map(|line| {
+            let mut fields = line.split_whitespace();
+            let (state, inode) = (fields.nth(3)?, fields.nth(5)?);
+            inode.parse::<u64>().ok().filter(|_| state == TCP_LISTEN)
+        }));
+
+        let descriptors = fs::read_dir(format!("/proc/{}/fd", self.pid)).into_iter().flatten();
+        let inodes = descriptors.flatten().filter_map(|it| {
+            let target = fs::read_link(it.path()).ok()?;
+            target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()
+        });
+        inodes.filter(|it| listening.contains(it)).collect()
+    }
+
     /// A variable from `/proc/<pid>/environ`. `None` if it is unset, or the file is unreadable.
     pub fn variable(&self, name: &str) -> Option<String> {
         let environ = fs::read(format!("/proc/{}/environ", self.pid)).ok()?;

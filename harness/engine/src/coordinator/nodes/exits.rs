@@ -8,9 +8,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use cluster::host::crash_log;
+use cluster::host::crash_log::{self, ErrorKind};
 use cluster::host::guardian::ExitStatus;
-use cluster::host::stop_signal::is_orderly;
 use cluster::system::{RestartPolicy, System};
 use protocol::NodeId;
 use results::fault_log::FaultEvidence;
@@ -116,7 +115,8 @@ impl Coordinator {
         } else if self.nodes.has_lost_a_process(node) {
             Some("it aborted after a fault hit another process of its node")
         } else if is_stopped
-            && crash_log::identify(log).is_some_and(|it| crash_log::is_disconnection(&it))
+            && crash_log::identify(log)
+                .is_some_and(|it| ErrorKind::of(&it, log).may_follow_shutdown())
         {
             Some("the shutdown of its node interrupted it")
         } else if self.is_startup() {
@@ -181,9 +181,8 @@ impl Coordinator {
         if by_us {
             self.faults.killed(&node, &killed_by, &status.to_string(), now, out);
 
-            // The stop signal asks for an exit, and not for a crash or a fatal error.
-            let has_failed = !is_orderly(status) && crash_log::identify(&log_tail).is_some();
-            if (has_failed || crash_log::has_crashed(status, &log_tail))
+            // The stop signal asks for an exit, with any code and any last words, but not for a crash.
+            if crash_log::has_crashed(status, &log_tail)
                 && self.excuse_for_crash(&node, status, &log_tail, true).is_none()
             {
                 let (node, status) = (node.clone(), format!("{status} after the stop signal"));

@@ -42,13 +42,16 @@ impl Nodes {
     }
 
     /// Notes after a health check whether a node has survived a disk error.
-    pub fn note_survival(&mut self, id: &NodeId, now: Nanos) {
+    pub fn note_survival(&mut self, id: &NodeId, now: Nanos, out: &mut Vec<Action>) {
         let Some(node) = self.get_mut(id).filter(|it| it.exposure.recovers) else { return };
-        let Exposure { healed, answers_since, .. } = &mut node.exposure;
+        let Exposure { hits, healed, answers_since, .. } = &mut node.exposure;
         if healed.is_none() || node.report == Report::Silent {
             *answers_since = None;
         } else if now - *answers_since.get_or_insert(now) >= SURVIVAL {
             *healed = None;
+            if hits.is_empty() && !node.is_corrupt {
+                out.push(Action::EndExcuse { node: id.clone(), incarnation: node.incarnation });
+            }
         }
     }
 
@@ -210,7 +213,8 @@ mod tests {
 
         nodes.polled(&node, 0, &Report::NoStatus { serves: true });
         for (now, is_excused) in [(0, true), (SURVIVAL - 1, true), (SURVIVAL, false)] {
-            nodes.note_survival(&node, now);
+            nodes.note_survival(&node, now, &mut actions);
+            assert_eq!(actions.is_empty(), is_excused);
             assert_eq!(nodes.has_storage_fault(&node), is_excused);
         }
     }

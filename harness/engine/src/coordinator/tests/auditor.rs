@@ -120,7 +120,10 @@ impl Auditor {
                 assert_eq!(processes[node].incarnation, *incarnation);
                 self.signalled(node, NodeSignal::Kill);
             }
-            Action::FailDisk { .. } | Action::Excuse { .. } | Action::Supervise { .. } => {}
+            Action::FailDisk { .. }
+            | Action::Excuse { .. }
+            | Action::EndExcuse { .. }
+            | Action::Supervise { .. } => {}
             Action::Survey(_)
             | Action::SampleStacks
             | Action::WatchSites(_)

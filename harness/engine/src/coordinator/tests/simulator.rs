@@ -373,7 +373,10 @@ impl Simulator {
                     );
                 }
                 Action::EndStall(_) => {}
-                Action::HealDisks(_) | Action::Excuse { .. } | Action::Supervise { .. } => {}
+                Action::HealDisks(_)
+                | Action::Excuse { .. }
+                | Action::EndExcuse { .. }
+                | Action::Supervise { .. } => {}
                 Action::Damage { node, fault, .. } => {
                     let what = self.draw().chance(0.8).then_some("a bit");
                     if what.is_some() {

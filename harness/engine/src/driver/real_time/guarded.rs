@@ -94,7 +94,10 @@ impl RealTime {
     }
 
     pub(super) fn exited(&mut self, exited: Exited) -> Event {
-        let Exited { node, incarnation, status, by_us, .. } = exited;
+        let Exited { node, incarnation, status, by_us, was_server_killed, .. } = exited;
+        if was_server_killed {
+            self.records.killed_server(self.now(), &node);
+        }
         tracing::info!(%node, incarnation, %status, by_us, "node ended");
         self.records.recorder.marks.exit(self.now(), &node, incarnation);
         self.running.remove(&node);

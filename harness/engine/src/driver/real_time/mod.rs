@@ -457,7 +457,7 @@ impl RealTime {
 
                 Action::DumpThreads => self.request_thread_dumps(),
                 Action::SampleStacks => self.record_stacks(),
-                Action::HealDisks(_) | Action::EndStall(_) => {}
+                Action::HealDisks(_) | Action::EndStall(_) | Action::EndExcuse { .. } => {}
                 Action::Survey(_) | Action::WatchSites(_) | Action::Stall { .. } => {
                     self.fail("code locations need an unmodified binary in lockstep".to_owned());
                 }
@@ -474,6 +474,7 @@ impl RealTime {
                     self.send_command(client, Command::Try { node, msg_id, request }, now).await;
                 }
                 Action::Abandon { client, msg_id } => {
+                    self.records.timed_out(now);
                     self.send_command(client, Command::Abandon { msg_id }, now).await;
                 }
                 Action::Halt { node, .. } => {

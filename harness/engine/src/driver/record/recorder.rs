@@ -266,7 +266,7 @@ impl Recorder {
                     let from = self.run_dir.node_log(&node).metadata().map_or(0, |it| it.len());
                     let own = manifest.internal.shutdowns.entry(node).or_default();
                     if own.last().is_none_or(|it| it.to.is_some()) {
-                        own.push(cluster::manifest::Shutdown { from, to: None });
+                        own.push(cluster::manifest::Shutdown { from, ..Default::default() });
                     }
                 }
             }

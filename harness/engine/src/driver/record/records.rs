@@ -91,7 +91,27 @@ impl Records {
     pub fn status(&mut self, now: Nanos, event: &Event) {
         if let Event::Polled { node, incarnation, report: Report::Status(status), raft } = event {
             self.write(|recorder| recorder.status(now, (node, *incarnation), status, *raft));
+        } else if let Event::Polled { report: Report::Silent, .. } = event {
+            self.timed_out(now);
         }
+    }
+
+    /// Records that a request or a health check was given up.
+    pub fn timed_out(&mut self, now: Nanos) {
+        let manifest = self.recorder.manifest();
+        if manifest.times.ready.is_some() && manifest.internal.first_timeout.is_none() {
+            self.write(|recorder| recorder.update(|it| it.internal.first_timeout = Some(now)));
+        }
+    }
+
+    /// Records that SIGKILL found a node's server in its shutdown.
+    pub fn killed_server(&mut self, now: Nanos, node: &NodeId) {
+        self.write(|recorder| {
+            recorder.update(|manifest| {
+                let last = manifest.internal.shutdowns.get_mut(node).and_then(|it| it.last_mut());
+                last.into_iter().for_each(|it| it.server_killed_at = Some(now));
+            })
+        });
     }
 
     /// Records a node's exit. A storage problem in `dirs` excuses an unexpected one.

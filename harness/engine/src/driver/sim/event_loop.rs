@@ -298,6 +298,7 @@ pub(super) trait Driver {
             }
             Action::EndStall(fault) => self.end_stall(fault),
             Action::Excuse { node, incarnation } => sim.excuse(&node, incarnation),
+            Action::EndExcuse { node, incarnation } => sim.end_excuse(&node, incarnation),
 
             Action::PrepareRestart { node, change } => {
                 sim.records.recorder.statuses.changed(&change);
@@ -322,7 +323,10 @@ pub(super) trait Driver {
             Action::Attempt { client, node, msg_id, request } => {
                 self.begin_try(client, &node, msg_id, request);
             }
-            Action::Abandon { client, msg_id } => return self.abandon(client, msg_id),
+            Action::Abandon { client, msg_id } => {
+                sim.records.timed_out(sim.now);
+                return self.abandon(client, msg_id);
+            }
             Action::PublishLinks(table) => {
                 let error = self.publish_links(&table).err()?;
                 return Some(Event::HarnessFailed(format!("cannot apply link rules: {error}")));

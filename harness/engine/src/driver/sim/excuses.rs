@@ -2,7 +2,8 @@
 //!
 //! A correct node may panic or fail an assertion after an I/O error or on a corrupt file. That
 //! range of its output is *excused*: it is listed in the manifest's `suppressed_output`, and the
-//! judge does not count its alarms or failed assertions as violations.
+//! judge does not count its alarms or failed assertions as violations. The range ends when the node has
+//! recovered or is restarted.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader};
@@ -35,11 +36,8 @@ impl Excuses {
 impl<T> Sim<T> {
     /// Records the current end of a node's output. Called before a start or a disk fault.
     pub(super) fn mark_output(&mut self, node: &NodeId, incarnation: u32) {
-        let run = &self.launcher.run_dir;
-        let log = run.node_log(node).metadata().map_or(0, |it| it.len());
-        let sdk = sdk_files(&run.node_dir(node), incarnation).map(count_records);
-        let mut mark = SuppressedOutput::new(node.clone(), incarnation, log, sdk);
-        mark.library_from = count_records(library_file(&run.node_dir(node), incarnation));
+        let mark = self.end_of_output(node, incarnation);
+        let log = mark.log_from;
         self.excuses.marks.insert(node.clone(), mark);
         let last = self.excuses.granted.iter_mut().rfind(|it| it.node == *node);
         if let Some(last) = last.filter(|it| it.incarnation < incarnation && it.log_to.is_none()) {
@@ -51,10 +49,32 @@ impl<T> Sim<T> {
         }
     }
 
+    fn end_of_output(&self, node: &NodeId, incarnation: u32) -> SuppressedOutput {
+        let run = &self.launcher.run_dir;
+        let log = run.node_log(node).metadata().map_or(0, |it| it.len());
+        let sdk = sdk_files(&run.node_dir(node), incarnation).map(count_records);
+        let library_from = count_records(library_file(&run.node_dir(node), incarnation));
+        SuppressedOutput {
+            library_from,
+            ..SuppressedOutput::new(node.clone(), incarnation, log, sdk)
+        }
+    }
+
+    /// Excuses no further output of an incarnation that has recovered.
+    pub(super) fn end_excuse(&mut self, node: &NodeId, incarnation: u32) {
+        let end = self.end_of_output(node, incarnation);
+        let open = self.excuses.granted.iter_mut().find(|it| is_open(it, node, incarnation));
+        if let Some(open) = open.filter(|_| !self.excuses.corrupt.contains_key(node)) {
+            open.log_to = Some(end.log_from);
+            open.records_to = Some([end.sdk_from[0], end.sdk_from[1], end.library_from]);
+            self.save_excuses();
+        }
+    }
+
     /// Excuses an incarnation's output since its latest mark.
     pub(super) fn excuse(&mut self, node: &NodeId, incarnation: u32) {
         let Excuses { marks, granted, .. } = &mut self.excuses;
-        if !granted.iter().any(|it| it.node == *node && it.incarnation == incarnation) {
+        if !granted.iter().any(|it| is_open(it, node, incarnation)) {
             granted.extend(marks.get(node).cloned());
             self.save_excuses();
         }
@@ -65,6 +85,10 @@ impl<T> Sim<T> {
         self.records
             .write(|recorder| recorder.update(|manifest| manifest.suppressed_output = granted));
     }
+}
+
+fn is_open(output: &SuppressedOutput, node: &NodeId, incarnation: u32) -> bool {
+    output.node == *node && output.incarnation == incarnation && output.records_to.is_none()
 }
 
 fn count_records(path: PathBuf) -> usize {

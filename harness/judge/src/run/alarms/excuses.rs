@@ -1,22 +1,35 @@
 //! Decides whether the report of an uncaught error in a node's log is no finding of `log-alarms`.
 
-use cluster::host::crash_log::{self, Uncaught};
-use cluster::manifest::{Manifest, Shutdown};
+use cluster::host::crash_log::{self, ErrorKind, Uncaught, java};
+use cluster::manifest::Manifest;
 use protocol::NodeId;
+use results::fault_log::{FaultEvent, FaultOp};
 
+use super::Clock;
 use crate::signature::Signature;
 
+/// The time of a log line is known only roughly, and a probe that was given up before the start may
+/// be accepted after it.
+const SLACK_NS: u64 = 1_000_000_000;
+
 /// The evidence about one node.
-pub struct Excuses {
-    /// The system file's `allow_uncaught`.
-    allowed: Vec<String>,
+pub struct Excuses<'a> {
+    manifest: &'a Manifest,
+    node: NodeId,
     /// The crashes of its processes, which the rules for exits have judged.
     crashes: Vec<Signature>,
-    shutdowns: Vec<Shutdown>,
+    /// When a fault, a crash or a timeout first broke connections.
+    first_disconnection: Option<u64>,
+    time_of: Clock<'a>,
 }
 
-impl Excuses {
-    pub fn of(manifest: &Manifest, node: &NodeId) -> Excuses {
+impl<'a> Excuses<'a> {
+    pub fn of(
+        manifest: &'a Manifest,
+        faults: &[FaultEvent],
+        node: &NodeId,
+        time_of: Clock<'a>,
+    ) -> Excuses<'a> {
         let internal = &manifest.internal;
         let exits = manifest.exits.iter().filter(|it| it.node == *node);
         let children = internal.child_crashes.iter().filter(|it| it.crash.node == *node);
@@ -25,30 +38,63 @@ impl Excuses {
         let mut crashes = Vec::from_iter(messages.map(|it| Signature::of_message(it)));
         crashes.extend(exits.map(|it| Signature::of_exit(&it.status, &it.log_tail)));
         crashes.extend(children.map(|it| Signature::of_exit(&it.crash.signal, &it.log_tail)));
-        Excuses {
-            allowed: internal.allow_uncaught.clone(),
-            crashes,
-            shutdowns: internal.shutdowns.get(node).cloned().unwrap_or_default(),
-        }
+
+        let injections = faults.iter().filter(|it| it.op == FaultOp::Inject).map(|it| it.time);
+        let peers_crashes = manifest.exits.iter().map(|it| it.time);
+        let first_disconnection =
+            injections.chain(peers_crashes).chain(internal.first_timeout).min();
+        Excuses { manifest, node: node.clone(), crashes, first_disconnection, time_of }
     }
 
-    /// Whether one applies to the report at this offset of the log. `message` identifies its error.
-    pub fn cover(&self, kind: Uncaught, offset: u64, report: &[String], message: &str) -> bool {
+    /// What remains of the report at this offset of the log. `message` identifies its error.
+    pub fn apply(
+        &self,
+        kind: Uncaught,
+        offset: u64,
+        report: &[String],
+        message: &str,
+    ) -> Option<Uncaught> {
+        let Excuses { manifest, node, .. } = self;
         let is_allowed = |it: &String| has_words(message, it) || has_words(&report[0], it);
-        if self.allowed.iter().any(is_allowed) || Uncaught::was_caught(report) {
-            return true;
+        if manifest.internal.allow_uncaught.iter().any(is_allowed) {
+            return None;
         }
 
         // A shell's words for the death of a process do not say which crash they are about.
         let is_anonymous = kind == Uncaught::Process && crash_log::identify_first(report).is_none();
         let own = Signature::of_message(message);
         if self.crashes.iter().any(|it| it.has_part(&own) || is_anonymous) {
-            return true;
+            return None;
         }
 
-        // The function at the end of the message is no part of the error.
-        let error = message.rsplit_once(" in ").map_or(message, |(error, _)| error);
-        self.shutdowns.iter().any(|it| it.covers(offset)) && crash_log::is_disconnection(error)
+        let error = crash_log::kind_of_error(report);
+        if manifest.suppressed_output.iter().any(|it| it.covers(node, offset)) {
+            // A program that wraps a memory fault in an exception of its own has handled it.
+            let outermost = java::exception(&report[0]).map_or(error, |it| ErrorKind::of(it, &[]));
+            return Some(kind)
+                .filter(|it| *it == Uncaught::Error && outermost == ErrorKind::MemoryFault);
+        }
+
+        let mut shutdowns = manifest.internal.shutdowns.get(node).into_iter().flatten();
+        match error {
+            _ if error.may_follow_shutdown() && shutdowns.any(|it| it.covers(offset)) => None,
+            // Probes and clients close their connections in every run.
+            ErrorKind::EndOfStream => None,
+            ErrorKind::LostConnection if self.have_disconnected(offset) => None,
+            // A client program may drop a connection without our knowledge.
+            ErrorKind::LostConnection => Some(Uncaught::Hazard),
+            _ => Some(kind),
+        }
+    }
+
+    /// Whether our records explain a lost connection at this offset of the log.
+    fn have_disconnected(&self, offset: u64) -> bool {
+        let Some(time) = (self.time_of)(&self.node, offset) else {
+            return self.first_disconnection.is_some();
+        };
+        // The nodes do not begin to listen at the same moment.
+        let is_starting = self.manifest.times.ready.is_none_or(|it| time <= it + SLACK_NS);
+        is_starting || self.first_disconnection.is_some_and(|it| it <= time + SLACK_NS)
     }
 }
 
@@ -66,7 +112,9 @@ fn has_words(text: &str, words: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use cluster::manifest::Shutdown;
     use results::CheckVerdict::{self, Unknown, Valid, Violation};
+    use results::suppressed_output::SuppressedOutput;
 
     use super::super::tests::check_with;
     use super::*;
@@ -122,9 +170,31 @@ mod tests {
     }
 
     #[test]
+    fn a_timeout_excuses_only_a_lost_connection() {
+        let after = |timeout, exception: &str| {
+            verdict(&died_of(exception), |it| it.internal.first_timeout = timeout)
+        };
+        let reset = "java.net.SocketException: Connection reset";
+        assert_eq!([Some(1), None].map(|it| after(it, reset)), [Valid, Unknown]);
+        for other in ["java.lang.InterruptedException", "java.lang.AssertionError: Broken pipe"] {
+            assert_eq!(after(Some(1), other), Violation, "{other}");
+        }
+    }
+
+    #[test]
+    fn a_disk_error_excuses_no_memory_fault() {
+        let after_error = |exception: &str| {
+            let output = SuppressedOutput::new("n1".into(), 0, 0, [0; 2]);
+            verdict(&died_of(exception), |it| it.suppressed_output = vec![output])
+        };
+        let errors = ["java.lang.AssertionError", "a.Gap", "java.lang.NullPointerException"];
+        assert_eq!(errors.map(after_error), [Valid, Valid, Violation]);
+    }
+
+    #[test]
     fn a_shutdown_excuses_only_a_thread_that_it_interrupts() {
         let stopped_at = |from: u64, exception: &str| {
-            let shutdowns = [("n1".into(), vec![Shutdown { from, to: None }])];
+            let shutdowns = [("n1".into(), vec![Shutdown { from, ..Shutdown::default() }])];
             verdict(&died_of(exception), |it| it.internal.shutdowns = shutdowns.into())
         };
         assert_eq!(

@@ -50,6 +50,9 @@ pub(super) struct Running {
     killed: bool,
     /// Whether `stop_signal` was sent.
     terminated: bool,
+    /// The processes that were listening then, and whether SIGKILL found one.
+    servers: Vec<ProcessId>,
+    was_server_killed: bool,
     /// The descendants that were sent SIGKILL.
     victims: BTreeSet<ProcessId>,
 }
@@ -68,6 +71,8 @@ impl Running {
             stop_signal: Signal::from_named_raw(start.stop_signal.number()).unwrap_or(Signal::TERM),
             killed: false,
             terminated: false,
+            servers: Vec::new(),
+            was_server_killed: false,
             victims: BTreeSet::new(),
         }
     }
@@ -103,6 +108,7 @@ impl Running {
             }
             NodeSignal::Terminate => {
                 self.terminated = true;
+                self.servers = family::listeners(reaper);
                 family::terminate(reaper, self.stop_signal);
                 Ok(None)
             }
@@ -123,6 +129,10 @@ impl Running {
     pub(super) fn kill(&mut self) {
         if self.is_alive() {
             self.killed = true;
+            self.was_server_killed |= match &self.servers[..] {
+                [] => self.terminated && self.main_exit.is_none(),
+                servers => self.processes().iter().any(|it| servers.contains(&it.id())),
+            };
             // A shutdown that needs SIGKILL was not graceful, however the main process ended.
             self.main_exit = self.main_exit.map(|_| KILLED);
         }
@@ -228,6 +238,7 @@ impl Running {
             pid: self.pid,
             status: self.crash_in_shutdown.unwrap_or(status),
             by_us: self.terminated || (self.killed && status == KILLED),
+            was_server_killed: self.was_server_killed,
             descendants_killed: self.victims.len() as u32,
             descendants_lingering: lingering as u32,
         })

@@ -374,6 +374,9 @@ impl Traced {
     /// Kills a node.
     pub(super) fn kill(&mut self, at: usize) {
         let Some(program) = self.nodes[at].program else { return };
+        if self.nodes[at].is_terminating && self.machine.has_server(program) {
+            self.sim.records.killed_server(self.sim.now, &self.nodes[at].id);
+        }
         self.nodes[at].has_crash_point = false;
         self.machine.pause(at, false);
         if let Err(error) = self.machine.kill(program) {

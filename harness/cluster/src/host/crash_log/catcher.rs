@@ -1,0 +1,164 @@
+//! Finds out who caught an error that a log shows with its stack.
+//!
+//! A framework catches whatever escapes a request handler, and logs it in words of its own, which
+//! change between releases. So the stack decides, and not those words.
+
+use tracer::jvm::is_own_class;
+
+use super::place::{self, GoFrame};
+use super::{ErrorKind, ends_traceback, is_frame, java, python};
+
+/// An error that reaches one of these has escaped a thread, a callback or a child process, whatever
+/// words a hook of the program puts before it.
+const PYTHON_ENDS: [[&str; 2]; 3] = [
+    ["/threading.py", "_bootstrap_inner"],
+    ["/asyncio/events.py", "_run"],
+    ["/multiprocessing/process.py", "_bootstrap"],
+];
+/// An executor logs nothing. It stores the error for its caller.
+const PYTHON_EXECUTOR: &str = "/concurrent/futures/";
+/// asyncio's exception handler prints some of these before a traceback, and the interpreter the last
+/// for an error in a finalizer.
+const PYTHON_CONTEXTS: [&str; 7] = [
+    "asyncgen: <",
+    "future: <",
+    "handle: <",
+    "protocol: <",
+    "task: <",
+    "transport: <",
+    "Exception ignored ",
+];
+/// Netty's and Tomcat's words, for a log that does not name its loggers.
+const JAVA_CONTAINERS: [&str; 2] = ["reached at the tail of the pipeline", "Servlet.service() "];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Catcher {
+    /// The error has ended a thread or a task.
+    Nobody,
+    /// It escaped the server's code, into a library that called that code.
+    Framework,
+    /// A framework and the server's own handler would have printed the same.
+    Unclear,
+    Server,
+}
+
+/// `record` has the lines before the `report`.
+pub(super) fn of(record: &str, report: &[String]) -> Catcher {
+    let lines = Vec::from_iter(report.iter().map(String::as_str).enumerate());
+    if report[0].contains(python::TRACEBACK) {
+        of_python(record, report)
+    } else if report[0].contains("panic") {
+        of_go(&place::go_frames(&lines))
+    } else if java::Trace::at(report, 0).is_some() {
+        of_java(record, report)
+    } else {
+        of_javascript(&place::javascript_frames(&lines))
+    }
+}
+
+fn of_python(record: &str, report: &[String]) -> Catcher {
+    let end = (1..report.len()).find(|at| !is_frame(&report[*at])).unwrap_or(report.len());
+    let frames = python::frames(report, end);
+    let Some(first) = frames.first() else { return Catcher::Server };
+    if PYTHON_ENDS.iter().any(|[file, name]| first.path.ends_with(file) && first.function == *name)
+    {
+        return Catcher::Nobody;
+    }
+
+    // The server may itself be an installed package, which has then caught its own error.
+    let raiser = frames.iter().rfind(|it| !it.is_of_standard_library());
+    let is_library = first.is_of_standard_library() && !first.path.contains(PYTHON_EXECUTOR)
+        || first.library().is_some() && first.library() != raiser.and_then(|it| it.library());
+    let is_of_runtime =
+        record.lines().any(|line| PYTHON_CONTEXTS.iter().any(|it| line.starts_with(it)));
+    match raiser.is_some() && (is_library || is_of_runtime) {
+        true => Catcher::Framework,
+        false => Catcher::Server,
+    }
+}
+
+/// The deferred function that recovered lies just above `panic`.
+fn of_go(frames: &[GoFrame<'_>]) -> Catcher {
+    let panic = frames.iter().position(|it| it.function == "panic");
+    let Some((above, below)) = panic.map(|it| (&frames[..it], &frames[it + 1..])) else {
+        return Catcher::Server;
+    };
+    let (Some(recoverer), Some(raiser)) =
+        (above.last(), below.iter().find(|it| !it.is_of_standard_library()))
+    else {
+        return Catcher::Server;
+    };
+
+    let is_other_module = go_module(recoverer).is_some_and(|it| Some(it) != go_module(raiser));
+    match recoverer.is_of_standard_library() || is_other_module {
+        true => Catcher::Framework,
+        false => Catcher::Server,
+    }
+}
+
+/// The directory of a dependency. The main module's has no version.
+fn go_module<'a>(frame: &GoFrame<'a>) -> Option<&'a str> {
+    let vendored = || frame.file.split_once("vendor/")?.1.rsplit_once('/');
+    frame.file.split_once("@v").or_else(vendored).map(|it| it.0)
+}
+
+/// A stack trace does not show who caught it, but the record before it names the logger's class.
+fn of_java(record: &str, report: &[String]) -> Catcher {
+    let stack = report[1..].iter().take_while(|it| is_frame(it) || it.starts_with("Caused by"));
+    let classes = Vec::from_iter(stack.filter_map(|it| Some(java::call(it)?.rsplit_once('.')?.0)));
+    let Some(raiser) = classes.iter().position(|it| is_own_class(it)) else {
+        return Catcher::Server;
+    };
+
+    let is_logger = |class: &&str| {
+        let name = class.rsplit('.').next().unwrap_or(class).split('$').next().unwrap_or(class);
+        record
+            .split([' ', '\n', ':', '[', ']', '(', ')'])
+            .any(|it| it.rsplit_once('.').is_some_and(|it| it.1 == name))
+    };
+    let logger = classes[raiser..].iter().copied().find(is_logger);
+    match logger.map_or_else(
+        || JAVA_CONTAINERS.iter().any(|it| record.contains(it)),
+        |it| !is_own_class(it),
+    ) {
+        true => Catcher::Framework,
+        false => Catcher::Server,
+    }
+}
+
+/// Express and Koa print the bare stack of a handler's error. Without them, the server has done so.
+fn of_javascript(frames: &[(usize, &str)]) -> Catcher {
+    let is_installed = |call: &str| call.contains("/node_modules/");
+    let scripts = frames.iter().map(|it| it.1).filter(|it| place::is_of_script(it));
+    match scripts.skip_while(|it| is_installed(it)).any(is_installed) {
+        true => Catcher::Unclear,
+        false => Catcher::Server,
+    }
+}
+
+/// Whether the server's own code caught and logged the exception in line `at`, the last before its exit.
+pub(super) fn is_logged_by_server(lines: &[String], at: usize) -> bool {
+    if !ends_traceback(&lines[..at]) {
+        // The JVM and Node.js add words of their own to an exception that ends the process.
+        let is_of_runtime =
+            lines[at].contains("Exception in thread \"") || super::node_js_error(lines).is_some();
+        let record = at.checked_sub(1).map_or("", |it| &lines[it]);
+        return (super::is_exception(&lines[at]) || java::exception(&lines[at]).is_some())
+            && !is_of_runtime
+            && java::uncaught(record, &lines[at]).is_none();
+    }
+
+    let frames = python::frames(lines, at);
+    let is_whole = |first: &&python::Frame<'_>| {
+        first.at > 0 && lines[first.at - 1].contains(python::TRACEBACK)
+    };
+    let Some(first) = frames.first().filter(is_whole) else { return false };
+    if !["", "<module>", "_run_module_as_main"].contains(&first.function) {
+        return of_python("", &lines[first.at - 1..]) == Catcher::Server;
+    }
+
+    // Only its log record tells a handler at the top level from the interpreter.
+    let record = first.at.checked_sub(2).map_or("", |it| &lines[it]);
+    ["ERROR", "CRITICAL"].iter().any(|it| record.contains(it))
+        && !ErrorKind::of(&lines[at], &[]).is_defect()
+}
