@@ -585,6 +585,39 @@ async fn a_client_distinguishes_close_reset_and_cut() {
 }
 
 #[tokio::test]
+async fn a_probe_ends_with_a_fin() {
+    let fixture = fixture(Framing::Opaque, false).await;
+    let probe = fixture.network.direct_route(&id("n1")).unwrap().connect().await.unwrap();
+    let (mut node, _) = with_timeout("the probe", fixture.n1_clients.accept()).await.unwrap();
+    drop(probe);
+    assert_eq!(end_of(&mut node).await, None);
+}
+
+#[tokio::test]
+async fn a_client_that_abandons_a_reply_ends_with_a_fin() {
+    let fixture = fixture(Framing::Opaque, false).await;
+    // The proxy sees the reply and the close at once, and picks one of them at random.
+    for _ in 0..50 {
+        let client = fixture.network.connect(&id("c1"), &id("n1")).await.unwrap();
+        let (mut node, _) = with_timeout("the client", fixture.n1_clients.accept()).await.unwrap();
+        send(&mut node, "late\n").await;
+        tokio::task::yield_now().await;
+        drop(client);
+        assert_eq!(end_of(&mut node).await, None);
+    }
+}
+
+#[tokio::test]
+async fn a_lost_reply_resets_the_nodes_end() {
+    let fixture = fixture(Framing::Opaque, false).await;
+    let _client = fixture.network.connect(&id("c1"), &id("n1")).await.unwrap();
+    let (mut node, _) = with_timeout("the client", fixture.n1_clients.accept()).await.unwrap();
+    fixture.publish(&[("n1", "c1", F1, Effect::Tcp(TcpEffect::LoseReply { probability: 1.0 }))]);
+    send(&mut node, "lost\n").await;
+    assert_eq!(end_of(&mut node).await, RESET);
+}
+
+#[tokio::test]
 async fn a_client_is_refused_before_anything_is_sent() {
     let fixture = fixture(Framing::Opaque, false).await;
     let error = fixture.network.connect(&id("c1"), &id("n3")).await.unwrap_err();

@@ -12,12 +12,12 @@ use protocol::framing::{FrameDecoder, Framing};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use tokio::sync::mpsc;
 
-use super::connection::{Broken, ClientSide, proxy_connection};
+use super::connection::{Broken, ClientSide, proxy_connection, reset_when_dropped};
 use super::counters::LiveCounters;
 use super::effect::{FaultId, Link};
 use super::limits;
 use super::links::LinkState;
-use super::route::Route;
+use super::route::{OnDrop, Route};
 use super::shared::{Registration, Shared};
 
 /// The connection failed, so nothing was sent.
@@ -223,7 +223,8 @@ pub(super) async fn connect(
             LiveCounters::add(&shared.counters.of(fault).dials_held, 1);
         };
         shared.unblocked(&[forward, reverse], count).await;
-        route.dial().await
+        // A client that gives up during the dial is no fault, so the node gets a FIN.
+        route.dial(OnDrop::Fin).await.and_then(reset_when_dropped)
     };
     let far = tokio::select! {
         biased;

@@ -7,7 +7,7 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use nix::sys::socket::{setsockopt, sockopt};
-use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, DuplexStream};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 
@@ -20,6 +20,9 @@ use super::shared::{CutReason, Shared};
 
 /// One side of a connection.
 pub(super) trait Side: Send {
+    /// Whether this side is a built-in client.
+    const IS_CLIENT: bool;
+
     type Reader<'a>: AsyncRead + Unpin + Send
     where
         Self: 'a;
@@ -49,6 +52,8 @@ pub(super) enum Broken {
 }
 
 impl Side for Filtered<TcpStream> {
+    const IS_CLIENT: bool = false;
+
     type Reader<'a> = tokio::net::tcp::ReadHalf<'a>;
     type Writer<'a> = tokio::net::tcp::WriteHalf<'a>;
 
@@ -89,6 +94,8 @@ pub(super) struct ClientSide {
 }
 
 impl Side for ClientSide {
+    const IS_CLIENT: bool = true;
+
     type Reader<'a> = &'a mut DuplexStream;
     type Writer<'a> = &'a mut DuplexStream;
 
@@ -130,6 +137,8 @@ impl Drop for ClientSide {
 enum BrokenSide {
     Near,
     Far,
+    /// The near side is a client that closed its connection before a reply arrived.
+    ClosedClient,
 }
 
 /// Proxies a connection between the dialling side `near` and `far` until it ends. `forward` is the
@@ -159,14 +168,21 @@ pub(super) async fn proxy_connection<S: Side>(
         Ok(Some(broken)) => {
             // The RST travels on the link that leads away from the broken side.
             let links: [&LinkState; 1] = match broken {
-                BrokenSide::Near => [forward],
+                BrokenSide::Near | BrokenSide::ClosedClient => [forward],
                 BrokenSide::Far => [reverse],
             };
-            tokio::select! {
+            let why = tokio::select! {
                 biased;
                 _ = cut => Broken::Cut,
                 () = shared.unblocked(&links, |_| {}) => Broken::Peer,
+            };
+
+            // A late reply can end the flows before the client's FIN has been forwarded. The node
+            // must read that FIN, and not the RST that answers its reply.
+            if why == Broken::Peer && matches!(broken, BrokenSide::ClosedClient) {
+                let _ = far.shutdown().await;
             }
+            why
         }
 
         Err(Some(CutReason::HalfOpen { fault, link })) => {
@@ -216,7 +232,14 @@ async fn both_flows<S: Side>(
             }
             end = &mut inbound, if !inbound_ended => {
                 inbound_ended = true;
-                broken_side(shared, reverse, end, BrokenSide::Far, BrokenSide::Near)
+                // A fault that resets the connection gives another kind of error.
+                let is_closed = matches!(&end, FlowEnd::DestinationBroke(error)
+                    if error.kind() == io::ErrorKind::BrokenPipe);
+                let near = match S::IS_CLIENT && is_closed {
+                    true => BrokenSide::ClosedClient,
+                    false => BrokenSide::Near,
+                };
+                broken_side(shared, reverse, end, BrokenSide::Far, near)
             }
         };
         if broken.is_some() {

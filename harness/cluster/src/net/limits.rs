@@ -22,7 +22,7 @@ pub(super) const CLIENT_PIPE_BYTES: usize = 64 << 10;
 pub(super) const IO_THREADS_MAX: usize = 8;
 /// How long an I/O thread busy-polls for the next message of a burst.
 pub(super) const BUSY_POLL: Duration = Duration::from_micros(30);
-/// A connect over loopback counts as refused after this long.
+/// A connect to a node counts as refused after this long.
 pub(super) const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The accept queue of a proxy. The kernel caps it at `net.core.somaxconn`.
 pub(super) const BACKLOG: u32 = 4_096;

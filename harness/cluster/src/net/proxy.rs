@@ -14,7 +14,7 @@ use super::effect::{Delivery, FaultId};
 use super::firewall::Filtered;
 use super::limits;
 use super::links::LinkState;
-use super::route::Route;
+use super::route::{OnDrop, Route};
 use super::shared::{Registration, Shared};
 
 /// The proxy for the connections that `forward.from` dials to `forward.to`.
@@ -123,7 +123,7 @@ impl Proxy {
             if let Some(netns) = self.shared.namespaces.get(&self.forward.link.from) {
                 netns.publish_ports(true).await;
             }
-            match self.target.dial().await {
+            match self.target.dial(OnDrop::Reset).await {
                 Ok(far) => return Dialled::To(far),
                 // The target's accept queue is full. Only the dialler decides when to give up.
                 Err(error) if error.kind() == ErrorKind::TimedOut => has_waited = true,

@@ -22,17 +22,25 @@ pub(super) enum Route {
     },
 }
 
+/// The segment that a node gets when a socket is dropped. It applies from before the connect,
+/// because the node may already have accepted a dial that is cancelled.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum OnDrop {
+    Fin,
+    Reset,
+}
+
 /// A route to a node that bypasses all faults.
 #[derive(Clone, Debug)]
 pub struct DirectRoute(pub(super) Route);
 
 impl DirectRoute {
-    /// Connects to the node.
+    /// Connects to the node. Dropping the socket sends a FIN, unless it has unread data.
     ///
     /// # Errors
     /// The connection is refused or times out.
     pub async fn connect(&self) -> io::Result<TcpStream> {
-        self.0.dial().await
+        self.0.dial(OnDrop::Fin).await
     }
 
     /// The addresses of [`DirectRoute::ports`].
@@ -61,26 +69,22 @@ impl Route {
         }
     }
 
-    /// Connects with `TCP_NODELAY` and a timeout. Dropping the socket resets the connection, as
-    /// with [`super::connection::reset_when_dropped`].
-    pub(super) async fn dial(&self) -> io::Result<TcpStream> {
-        self.connect().await.inspect_err(super::descriptors::note)
+    /// Connects with `TCP_NODELAY` and a timeout.
+    pub(super) async fn dial(&self, on_drop: OnDrop) -> io::Result<TcpStream> {
+        self.connect(on_drop).await.inspect_err(super::descriptors::note)
     }
 
-    async fn connect(&self) -> io::Result<TcpStream> {
-        match self {
-            Route::Namespace { netns, from, port } => netns.dial(*from, *port).await,
-            Route::Loopback(address) => {
-                let socket = match address {
-                    SocketAddr::V4(_) => TcpSocket::new_v4()?,
-                    SocketAddr::V6(_) => TcpSocket::new_v6()?,
-                };
-                // Set the zero linger time before connecting: if the dial is cancelled, the node
-                // may already have the connection, and must get an RST.
-                socket.set_zero_linger()?;
-                socket.set_nodelay(true)?;
-                tokio::time::timeout(limits::DIAL_TIMEOUT, socket.connect(*address)).await?
-            }
+    async fn connect(&self, on_drop: OnDrop) -> io::Result<TcpStream> {
+        let socket = match self {
+            Route::Namespace { netns, from, .. } => netns.client_socket(*from).await?,
+            Route::Loopback(SocketAddr::V4(_)) => TcpSocket::new_v4()?,
+            Route::Loopback(SocketAddr::V6(_)) => TcpSocket::new_v6()?,
+        };
+
+        if let OnDrop::Reset = on_drop {
+            socket.set_zero_linger()?;
         }
+        socket.set_nodelay(true)?;
+        tokio::time::timeout(limits::DIAL_TIMEOUT, socket.connect(self.address())).await?
     }
 }

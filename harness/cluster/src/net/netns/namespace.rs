@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
+use std::net::{Ipv4Addr, SocketAddrV4};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::fs::FileExt as _;
 use std::os::unix::net::UnixStream as StdUnixStream;
@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use protocol::NodeId;
 use tokio::io::{AsyncWriteExt as _, Interest};
-use tokio::net::{TcpSocket, TcpStream, UdpSocket, UnixStream};
+use tokio::net::{TcpSocket, UdpSocket, UnixStream};
 use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout, timeout_at};
 
@@ -24,7 +24,6 @@ use crate::host::guardian::{Guardian, GuardianError, StartNode, receive_with};
 
 /// The timeout for setting up the namespaces, long enough for a heavily loaded host.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(30);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between sock_diag queries.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// A scan takes about 40 µs, so it is not repeated for every chunk of data.
@@ -323,20 +322,14 @@ impl NetNamespace {
         UdpSocket::from_std(socket.into())
     }
 
-    /// Connects to the node with a peer's source address.
+    /// A socket that can connect to the node, with a peer's source address.
     ///
     /// # Errors
-    /// The connection is refused or times out.
-    pub async fn dial(&self, from: Ipv4Addr, port: u16) -> io::Result<TcpStream> {
+    /// The holder reports an error or has exited.
+    pub async fn client_socket(&self, from: Ipv4Addr) -> io::Result<TcpSocket> {
         let address = SocketAddrV4::new(from, 0);
-        let client_socket = self.open(Request { kind: Kind::Client, address }).await?;
-        let client_socket = TcpSocket::from_std_stream(client_socket.into());
-        // Set the zero linger time before connecting: if the dial is cancelled, the node may
-        // already have the connection, and must get an RST.
-        client_socket.set_zero_linger()?;
-        client_socket.set_nodelay(true)?;
-        let node = SocketAddr::from((self.address, port));
-        timeout(CONNECT_TIMEOUT, client_socket.connect(node)).await?
+        let socket = self.open(Request { kind: Kind::Client, address }).await?;
+        Ok(TcpSocket::from_std_stream(socket.into()))
     }
 
     async fn open(&self, request: Request) -> io::Result<OwnedFd> {

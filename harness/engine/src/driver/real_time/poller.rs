@@ -2,10 +2,12 @@
 
 use std::io;
 use std::net::SocketAddr;
+use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 use cluster::net::DirectRoute;
+use nix::sys::socket::{Shutdown, shutdown};
 use protocol::NodeId;
 use protocol::any::AnyRequest;
 use protocol::message::{Body, Envelope};
@@ -55,7 +57,15 @@ enum Response {
     Unreachable(String),
 }
 
-type Connection = BufReader<TcpStream>;
+/// A connection that always ends with a FIN. A bare `close` sends an RST if data is unread.
+struct Connection(BufReader<TcpStream>);
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        // This fails only if the connection has ended already.
+        let _ = shutdown(self.0.get_ref().as_raw_fd(), Shutdown::Write);
+    }
+}
 
 impl Poller {
     /// Polls until the event receiver is dropped. `incarnation` tracks the running incarnation.
@@ -131,7 +141,7 @@ impl Poller {
 
     async fn connect(&self) -> io::Result<Connection> {
         let stream = timeout(limits::POLL_ANSWER, self.route.connect()).await??;
-        Ok(BufReader::new(stream))
+        Ok(Connection(BufReader::new(stream)))
     }
 
     fn refused(&self, error: &io::Error) -> String {
@@ -204,7 +214,7 @@ impl Seen {
 }
 
 async fn converse(
-    stream: &mut Connection,
+    Connection(stream): &mut Connection,
     msg_id: u64,
     request: &Envelope<Body<AnyRequest>>,
     seen: &mut Seen,
@@ -238,6 +248,18 @@ fn shown(bytes: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_connection_with_unread_data_ends_with_a_fin() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (mut node, _) = listener.accept().await.unwrap();
+        node.write_all(b"late\n").await.unwrap();
+        stream.readable().await.unwrap();
+
+        drop(Connection(BufReader::new(stream)));
+        assert_eq!(node.read(&mut [0]).await.unwrap(), 0);
+    }
 
     #[test]
     fn what_came_in_place_of_an_answer_is_told() {
