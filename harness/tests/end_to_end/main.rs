@@ -81,6 +81,8 @@ mod reports;
 mod reproducing;
 mod run_evidence;
 mod runs;
+#[cfg(target_arch = "x86_64")]
+mod runtimes;
 mod search;
 mod secrets;
 mod shrinking;
