@@ -171,7 +171,7 @@ const PYTHON: Runtime = Runtime {
         ("socketserver,assert", "is not committed", Printed),
         ("socketserver,index", "index out of range", Printed),
         ("http,null", "'NoneType' object", Printed),
-        ("http,throw", "has no term", Printed),
+        ("http,assert", "is not committed", Printed),
         ("thread,throw", "has no term", Printed),
         ("main,index", "index out of range", Printed),
         ("main,group,throw", "has no term", Printed),

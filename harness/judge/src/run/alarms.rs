@@ -121,6 +121,8 @@ struct Collector<'a> {
     uncaught: Option<Opening>,
     /// `None` if the log is not searched for uncaught errors.
     excuses: Option<Excuses<'a>>,
+    /// Whether an uncaught error has been listed.
+    has_error: bool,
     /// The first report that proves no error.
     undecided: Option<Alarm>,
 }
@@ -184,6 +186,10 @@ impl Collector<'_> {
         if let Some((kind, excuses)) = kind.zip(self.excuses.as_ref()) {
             let message = crash_log::identify_first(report).unwrap_or_else(|| report[0].clone());
             let Some(kind) = excuses.apply(kind, alarm.offset, report, &message) else { return };
+            if self.has_error && crash_log::is_secondary(&message) {
+                return;
+            }
+            self.has_error |= kind == Uncaught::Error;
             // Python and Rust give the error in a later line.
             if alarm.text.ends_with(':') {
                 alarm.text = message.chars().take(SHOWN_CHARS).collect();

@@ -208,7 +208,8 @@ impl Signature {
             true => detail::of_abort(log),
             false => detail::of(&message, previous.as_deref(), code),
         };
-        Signature::of_message(&message).with_detail(detail).at(crash_log::last_place(log))
+        let place = crash_log::place_of_abort(log).or_else(|| crash_log::last_place(log));
+        Signature::of_message(&message).with_detail(detail).at(place)
     }
 
     /// Another name of a crash, if its last words are not its message.
@@ -236,7 +237,9 @@ impl Signature {
         let cause = text::of(&format!("{} in {}{offset}", crash.signal, crash.place));
         let detail = if crash.signal == "SIGABRT" { detail::of_abort(log) } else { String::new() };
         (!has_reason && !crash.place.is_empty() && !crash_log::is_distinctive(log, &crash.place))
-            .then(|| Signature::new(CRASH, cause).with_detail(detail))
+            .then(|| {
+                Signature::new(CRASH, cause).with_detail(detail).at(crash_log::place_of_abort(log))
+            })
     }
 
     /// Whether it has the form of [`Signature::of_crash`].

@@ -56,6 +56,8 @@ const INTERRUPTION: Words = Words {
         "CancelledError",
         "InterruptedError",
         "KeyboardInterrupt",
+        // Node.js
+        "AbortError",
         // Rust
         "ChannelClosed",
         "RecvError",

@@ -25,7 +25,7 @@ pub use identity::{
 };
 pub use kind::ErrorKind;
 pub use memory_fault::{is_memory_fault, signal_of};
-pub use place::Place;
+pub use place::{Place, place_of_abort};
 pub use race::{MUTEX_MISUSE, RACE, Race};
 pub use uncaught::{Opening, Uncaught, UncaughtReader, kind_of_error};
 
@@ -77,6 +77,7 @@ const SECONDARY: &[&str] = &[
     "PoisonError",
     "JoinError::Panic",
     "Any { .. }",
+    "a scoped thread panicked",
     "cannot unwind",
     "panic in a destructor",
     "terminate called without an active exception",
@@ -124,6 +125,11 @@ const UNCAUGHT: &[&str] = &[
 /// Whether the line begins a Go or Rust panic.
 pub fn is_panic(line: &str) -> bool {
     PANIC_PREFIXES.iter().any(|prefix| line.starts_with(prefix)) || line.contains(" panicked at ")
+}
+
+/// Whether a panic's message says that an earlier panic has caused it.
+pub fn is_secondary(message: &str) -> bool {
+    SECONDARY.iter().any(|it| message.contains(it))
 }
 
 /// Whether the line begins the report of a panic or an uncaught exception.
@@ -217,7 +223,9 @@ fn locate_crash(lines: &[String]) -> Option<Vec<usize>> {
         return Some(vec![lines.len() - 1]);
     }
     if let Some(error) = node_js_error(lines) {
-        return Some(vec![error]);
+        // `Promise.any` rejects with a group that has no stack.
+        let is_group = lines[error].starts_with("[AggregateError") && error + 2 < lines.len();
+        return Some([error].into_iter().chain(is_group.then_some(error + 2)).collect());
     }
 
     let last = locate_last_report(lines);
@@ -312,6 +320,7 @@ fn is_frame(line: &str) -> bool {
     let is_native = (line.ends_with(']') && line.contains("[0x"))
         || line.strip_prefix('#').is_some_and(|rest| rest.starts_with(char::is_numeric));
     line.is_empty()
+        || place::numbered_call(line).is_some()
         || is_go_call
         || is_native
         || FRAME_PREFIXES.iter().any(|prefix| line.starts_with(prefix))

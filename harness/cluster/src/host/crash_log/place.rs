@@ -34,6 +34,10 @@ pub(super) fn find(lines: &[String], at: usize) -> Option<(usize, Place)> {
         return Some((frame.at, Place::Function(frame.function.to_owned())));
     }
 
+    if message.starts_with("Fatal Python error: ") {
+        return of_faulthandler(lines, at);
+    }
+
     let after = (at + 1..lines.len().min(at + TRACE_LINES)).map(|at| (at, lines[at].as_str()));
     let after = Vec::from_iter(after.take_while(|(_, line)| *line != GAP));
     if let Some((_, location)) = message.split_once("panicked at ") {
@@ -53,6 +57,16 @@ pub(super) fn find(lines: &[String], at: usize) -> Option<(usize, Place)> {
 }
 
 type Lines<'a> = [(usize, &'a str)];
+
+/// The module `faulthandler` prints the stack of each thread, the innermost frame first.
+fn of_faulthandler(lines: &[String], at: usize) -> Option<(usize, Place)> {
+    let is_header =
+        |line: &str| line.starts_with("Current thread 0x") || line.starts_with("Stack (most");
+    let header = (at..lines.len()).find(|at| is_header(&lines[*at]))?;
+    let mut frames = (header + 1..lines.len()).map_while(|at| python::Frame::of(lines, at));
+    let own = frames.find(|it| !it.is_of_standard_library())?;
+    Some((own.at, Place::Function(own.function.to_owned())))
+}
 
 /// The line in `FILE:LINE:COLUMN`.
 fn line_of(location: &str) -> Option<Place> {
@@ -148,10 +162,30 @@ pub(super) fn is_of_script(call: &str) -> bool {
 
 fn of_javascript(after: &Lines<'_>) -> Option<(usize, Place)> {
     let (at, call) = javascript_frames(after).into_iter().find(|it| is_of_script(it.1))?;
+    Some((at, of_call(call)?))
+}
+
+fn of_call(call: &str) -> Option<Place> {
     match call.rsplit_once(" (") {
         Some((name, _)) if !name.ends_with("<anonymous>") => {
-            Some((at, Place::Function(name.split(" [as ").next()?.to_owned())))
+            Some(Place::Function(name.split(" [as ").next()?.to_owned()))
         }
-        _ => Some((at, line_of(call)?)),
+        _ => line_of(call),
     }
+}
+
+/// A frame of the stack that Node.js prints when it aborts: `2: NAME (LOCATION)`.
+pub(super) fn numbered_call(line: &str) -> Option<&str> {
+    let (number, call) = line.split_once(": ")?;
+    let is_located =
+        ["node:", "js:", "ts:"].iter().any(|it| call.contains(it)) && line_of(call).is_some();
+    (number.len() <= 2 && number.parse::<u8>().is_ok() && is_located).then_some(call)
+}
+
+/// Where the script was when Node.js aborted. The tracer sees only the functions of Node.js itself.
+pub fn place_of_abort(log: &[String]) -> Option<Place> {
+    let header = log.iter().rposition(|it| it.contains("- JavaScript stack trace -"))?;
+    let is_anywhere = log.iter().any(|line| ANYWHERE.iter().any(|it| line.contains(it)));
+    let mut calls = log[header..].iter().filter_map(|it| numbered_call(it));
+    of_call(calls.find(|it| is_of_script(it) && !is_anywhere)?)
 }

@@ -23,6 +23,11 @@ pub(super) struct Frame<'a> {
 }
 
 impl<'a> Frame<'a> {
+    pub fn of(lines: &'a [String], at: usize) -> Option<Frame<'a>> {
+        let (path, rest) = lines[at].strip_prefix("  File \"")?.split_once('"')?;
+        Some(Frame { at, path, function: rest.rsplit_once(" in ").map_or("", |it| it.1) })
+    }
+
     pub fn is_of_standard_library(self) -> bool {
         let is_installed = INSTALLED.iter().any(|it| self.path.contains(it));
         self.path.starts_with("<frozen ") || self.path.contains("/lib/python3") && !is_installed
@@ -41,11 +46,7 @@ impl<'a> Frame<'a> {
 pub(super) fn frames(lines: &[String], at: usize) -> Vec<Frame<'_>> {
     let is_part = |line: &&String| line.starts_with(' ') || *line == super::GAP;
     let start = at - lines[..at].iter().rev().take_while(is_part).count();
-    let frame = |at: usize| {
-        let (path, rest) = lines[at].strip_prefix("  File \"")?.split_once('"')?;
-        Some(Frame { at, path, function: rest.rsplit_once(", in ").map_or("", |it| it.1) })
-    };
-    (start..at).filter_map(frame).collect()
+    (start..at).filter_map(|at| Frame::of(lines, at)).collect()
 }
 
 /// The part of a report from its last traceback on, if those are a chain of exceptions. The earlier

@@ -474,7 +474,7 @@ impl RealTime {
                     self.send_command(client, Command::Try { node, msg_id, request }, now).await;
                 }
                 Action::Abandon { client, msg_id } => {
-                    self.records.timed_out(now);
+                    self.records.recorder.timed_out(now);
                     self.send_command(client, Command::Abandon { msg_id }, now).await;
                 }
                 Action::Halt { node, .. } => {

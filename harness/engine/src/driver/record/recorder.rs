@@ -327,6 +327,13 @@ impl Recorder {
         self.write_manifest()
     }
 
+    /// Records that a request or a health check was given up.
+    pub fn timed_out(&mut self, now: Nanos) {
+        if self.manifest.times.ready.is_some() && self.manifest.internal.first_timeout.is_none() {
+            (self.manifest.internal.first_timeout, self.manifest_is_old) = (Some(now), true);
+        }
+    }
+
     /// Records the start of an incarnation, which may write a trace.
     pub fn begin_incarnation(&mut self, node: &NodeId, incarnation: u32) {
         self.track(node, incarnation, false);

@@ -92,15 +92,7 @@ impl Records {
         if let Event::Polled { node, incarnation, report: Report::Status(status), raft } = event {
             self.write(|recorder| recorder.status(now, (node, *incarnation), status, *raft));
         } else if let Event::Polled { report: Report::Silent, .. } = event {
-            self.timed_out(now);
-        }
-    }
-
-    /// Records that a request or a health check was given up.
-    pub fn timed_out(&mut self, now: Nanos) {
-        let manifest = self.recorder.manifest();
-        if manifest.times.ready.is_some() && manifest.internal.first_timeout.is_none() {
-            self.write(|recorder| recorder.update(|it| it.internal.first_timeout = Some(now)));
+            self.recorder.timed_out(now);
         }
     }
 

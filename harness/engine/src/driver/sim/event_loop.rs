@@ -324,7 +324,7 @@ pub(super) trait Driver {
                 self.begin_try(client, &node, msg_id, request);
             }
             Action::Abandon { client, msg_id } => {
-                sim.records.timed_out(sim.now);
+                sim.records.recorder.timed_out(sim.now);
                 return self.abandon(client, msg_id);
             }
             Action::PublishLinks(table) => {
