@@ -38,8 +38,8 @@ def arguments() -> list[str]:
         return []
     while block and not block.function:
         block = block.superblock
-    # Go lists unnamed results as arguments.
-    return [it.name.lstrip("&") for it in block or [] if it.is_argument and not it.name.startswith("~")]
+    # Go lists unnamed results as arguments, and the dictionary of a generic function.
+    return [it.name.lstrip("&") for it in block or [] if it.is_argument and not it.name.startswith(("~", "."))]
 
 
 class Probe(gdb.Breakpoint):
@@ -64,8 +64,7 @@ class Probe(gdb.Breakpoint):
         return False
 
 
-def add(index: int, statement: Statement) -> None:
-    location = resolve(statement["location"])
+def add(location: str, index: int, statement: Statement) -> None:
     probe = Probe(location, index, statement)
 
     # gdb 13 added `locations`. A line without code gets the breakpoint of a later one.
@@ -79,7 +78,8 @@ def add(index: int, statement: Statement) -> None:
 
 def refusal(index: int, statement: Statement) -> str | None:
     try:
-        add(index, statement)
+        for location in resolve(statement["location"]):
+            add(location, index, statement)
     except gdb.error as error:
         return str(error)
     return None

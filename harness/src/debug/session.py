@@ -11,6 +11,7 @@ import sys
 import gdb
 
 NAMES_MAX = 10
+NO_GO_FUNCTION = "There is no such function. If it is inlined everywhere, name its FILE:LINE."
 OPERAND = r"\*?[\w$][\w.\[\]]*"
 STRING = r'"(?:[^"\\]|\\.)*"'
 ELEMENTS_MAX = 1 << 20
@@ -196,9 +197,13 @@ def evaluate_plain(expression: str) -> gdb.Value:
         return evaluate_plain(re.sub(rf'(?<![\w.$"]){missing[1]}\b', f"(*$heap_{missing[1]})", expression))
 
 
+def escape_basic(text: str) -> str:
+    """Escapes a text for gdb's basic regular expressions."""
+    return re.sub(r"[.*\[\]^$\\]", r"\\\g<0>", text)
+
+
 def functions_ending_in(suffix: str) -> list[str]:
-    pattern = re.sub(r"[.*\[\]^$\\]", r"\\\g<0>", suffix)
-    listing = gdb.execute(f"with language c -- info functions -q {pattern}$", to_string=True)
+    listing = gdb.execute(f"with language c -- info functions -q {escape_basic(suffix)}$", to_string=True)
     return sorted(set(re.findall(rf"[\s*]((?:[^\s*]\S*[./:])?{re.escape(suffix)})(?:[(;]|$)", listing, re.MULTILINE)))
 
 
@@ -210,20 +215,54 @@ def rust_methods(location: str) -> list[str]:
     return sorted({function for function, rest in found if not path or re.search(rf"\b{re.escape(path[-1])}\b", function + rest)})
 
 
-def resolve(location: str) -> str:
+def elide_type_arguments(name: str) -> str:
+    """Writes each list of a Go name's type arguments as `[...]`, as `list sites` does."""
+    name, count = re.sub(r'"(?:\\.|[^"\\])*"', "", name), 1
+    while count:
+        name, count = re.subn(r"\[[^][]*\]", "\0", name)
+    return name.replace("\0", "[...]")
+
+
+def go_instances(location: str) -> list[str]:
+    """The copies of a generic function: Go compiles one for each shape of its type arguments."""
+    pattern = ".*".join(map(escape_basic, location.split("[...]")))
+    listing = gdb.execute(f"with language c -- info functions -q -n {pattern}", to_string=True)
+    instances: dict[str, set[str]] = {}
+    for declaration in re.findall(r"void (.*go\.shape\..*;)$", listing, re.MULTILINE):
+        # The name ends at its parameters, if gdb lists any.
+        for name in (declaration[: it.start()] for it in re.finditer(r"(?<!\.)\(|;$", declaration)):
+            function = elide_type_arguments(name)
+            # An instance without a shape only calls one of these.
+            if "go.shape." in name and re.search(rf"(^|[./]){re.escape(location)}$", function):
+                instances.setdefault(function, set()).add(name)
+
+    function = only_match(location, sorted(instances))
+    if function not in instances:
+        raise gdb.error(NO_GO_FUNCTION)
+    return sorted(instances[function])
+
+
+def only_match(location: str, names: list[str]) -> str:
+    if len(names) > 1 and location not in names:
+        raise gdb.error("It may be " + " or ".join(names[:NAMES_MAX]))
+    return names[0] if len(names) == 1 else location
+
+
+def resolve(location: str) -> list[str]:
     """gdb knows a function of Go or Rust only with its whole path, so a suffix is looked up here."""
+    if "[...]" in location:
+        return [f"'{it}'" for it in go_instances(location)]
+
     if not re.search(r"(?<!:):(?!:)|'|^\*", location) and not gdb.lookup_global_symbol(location):
         names = functions_ending_in(location) or rust_methods(location)
-        if len(names) > 1 and location not in names:
-            raise gdb.error("It may be " + " or ".join(names[:NAMES_MAX]))
         if is_go() and not names and "/" not in location:
-            raise gdb.error("There is no such function. If it is inlined everywhere, name its FILE:LINE.")
-        location = f"'{names[0] if len(names) == 1 else location}'"
+            raise gdb.error(NO_GO_FUNCTION)
+        location = f"'{only_match(location, names)}'"
 
     rest, places = gdb.decode_line(location)
     if rest or not places:
         raise gdb.error("That is not a function or FILE:LINE.")
-    return location
+    return [location]
 
 
 class Conditional(gdb.Breakpoint):
@@ -245,7 +284,8 @@ class LanguageBreak(gdb.Command):
     def invoke(self, argument: str, from_tty: bool) -> None:
         location, _, condition = argument.partition(" if ")
         try:
-            Conditional(resolve(location.strip()), condition)
+            for place in resolve(location.strip()):
+                Conditional(place, condition)
         except gdb.error as error:
             raise gdb.GdbError(error) from None
 

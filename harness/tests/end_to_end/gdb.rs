@@ -445,6 +445,10 @@ fn conditions_on_strings_and_errors_work_in_go_and_rust() {
                 &["lbreak stored", "continue", "print 'main.root'"],
             );
             assert_says(&done, &["= b'/top'"]);
+
+            let generic = ["lbreak (*table[...]).get[...]", "continue", "continue"];
+            let done = gdb(&scene, "exec --seed 1 --at 0 ./values", &generic);
+            assert_says(&done, &["key=41", "key=42"]);
         }
     }
 }

@@ -74,10 +74,8 @@ impl Symbol {
         let slash = head.rfind('/').unwrap_or(0);
         let dot = head[slash..].find('.').map(|it| slash + it);
         let has_host = head.split_once('/').is_some_and(|it| it.0.contains('.'));
-        let function = match bracket.and_then(|it| Some((it, name[it..].rsplit_once(']')?.1))) {
-            Some((start, rest)) => format!("{}[...]{rest}", &name[..start]).into(),
-            None => name.into(),
-        };
+        let function =
+            if bracket.is_some() { elide_type_arguments(name).into() } else { name.into() };
         let (package, local) = name.split_at(dot.unwrap_or(0));
         // The linker escapes dots in the last element of an import path.
         let package: Arc<str> = match package.contains('%') {
@@ -103,6 +101,31 @@ impl Symbol {
         let prefixes = ["runtime.", "runtime/internal/", "internal/runtime/", "reflect."];
         prefixes.iter().any(|it| self.function.starts_with(it))
     }
+}
+
+/// Replaces each list of type arguments with `[...]`. A generic method of a generic type has two lists,
+/// and the quoted tag of a struct's field may have unbalanced brackets.
+fn elide_type_arguments(name: &str) -> String {
+    let mut elided = String::new();
+    let (mut depth, mut is_quoted) = (0_usize, false);
+    let mut chars = name.chars();
+    while let Some(char) = chars.next() {
+        match char {
+            '\\' if is_quoted => _ = chars.next(),
+            '"' if depth > 0 => is_quoted = !is_quoted,
+            _ if is_quoted => {}
+            '[' => {
+                if depth == 0 {
+                    elided.push_str("[...]");
+                }
+                depth += 1;
+            }
+            ']' if depth > 0 => depth -= 1,
+            _ if depth == 0 => elided.push(char),
+            _ => {}
+        }
+    }
+    elided
 }
 
 /// The kind of site that a call to this function creates.

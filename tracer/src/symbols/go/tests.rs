@@ -235,3 +235,17 @@ fn a_project_is_an_owner_on_a_forge_or_else_a_host() {
         assert_eq!(symbol.is_standard, package == "net/http");
     }
 }
+
+#[test]
+fn each_list_of_type_arguments_is_elided_on_its_own() {
+    for (name, function) in [
+        ("main.(*T[go.shape.[]int]).Keys", "main.(*T[...]).Keys"),
+        ("main.(*T[go.shape.[]int]).Put[go.shape.[2]a/b.C]", "main.(*T[...]).Put[...]"),
+        ("main.T[go.shape.int].Put[go.shape.int].func1", "main.T[...].Put[...].func1"),
+        ("main.F[go.shape.int].G[go.shape.int].H[int].func2", "main.F[...].G[...].H[...].func2"),
+        (r#"main.T[go.shape.struct { A int "]\"]" }].Get[int]"#, "main.T[...].Get[...]"),
+        ("main.relay[...]", "main.relay[...]"),
+    ] {
+        assert_eq!(&*Symbol::new(name, &Project::new("")).function, function);
+    }
+}

@@ -106,9 +106,17 @@ fn name_function(manifest: &Manifest, symptom: &mut Symptom, cause: &Stack, is_o
         }
     }
 
-    let aliases = BTreeSet::from_iter(places.iter().map(|it| refined(found, it)));
+    let names = places.iter().cloned().chain(places.iter().filter_map(|it| without_method(it)));
+    let aliases = BTreeSet::from_iter(names.map(|it| refined(found, &it)));
     set_refinement(found, &name);
     found.aliases = aliases.into_iter().filter(|it| *it != found.signature).collect();
+}
+
+/// `T[...]` for `T[...].Get[...]`. Known failures may have that form, which Go printed before 1.27.
+fn without_method(place: &str) -> Option<String> {
+    let (start, rest) = place.split_once("[...]")?;
+    let (_, end) = rest.rsplit_once("[...]")?;
+    Some(format!("{start}[...]{end}"))
 }
 
 /// Keeps the failures without a stack apart from each other, and from those with one.
