@@ -17,7 +17,7 @@ use crate::error::TraceError;
 use crate::fs::directory::{inode_of, open_dir_in, open_path_in, root_of};
 use crate::fs::file::proc_path;
 use crate::fs::inodes::Times;
-use crate::jvm::class_archive::Layer;
+use crate::jvm::class_archive::{Header, Layer};
 use crate::jvm::copies::{COPIES, Copy, root_of_class};
 use crate::jvm::is_jar;
 use crate::kernel::state::Kernel;
@@ -25,8 +25,8 @@ use crate::origin::Runtime;
 use crate::syscalls::paths::{AT_FDCWD, absolute_path, open_arguments};
 use crate::tracee;
 
-/// The JDK's own class data sharing archive, below its home.
-const JDK_ARCHIVE: &str = "lib/server/classes.jsa";
+/// The directory of the JDK's own class data sharing archives, below its home.
+const JDK_ARCHIVES: &str = "lib/server";
 /// The scratch memory of a tracee has room for this.
 const PATH_BYTES_MAX: usize = 1_024;
 
@@ -87,10 +87,10 @@ fn is_data(kernel: &Kernel, at: usize, path: &Path) -> bool {
 
 /// The product's archive has the original classes. A JVM would refuse it, and then use none at all.
 fn jdk_archive(kernel: &mut Kernel, at: usize, path: &Path) -> Option<PathBuf> {
-    let layer = Layer::of(open_file(kernel, at, path)?)?;
+    let header = Header::read(open_file(kernel, at, path)?)?;
     let process = kernel.scheduler[at].process;
     let with_base = &mut kernel.view.classes.as_mut()?.with_base_archive;
-    match layer {
+    match header.layer {
         Layer::Base => _ = with_base.insert(process),
         // In `BASE:TOP`, only a dynamic archive may come second. A JVM that refuses it keeps the base.
         Layer::Top if with_base.contains(&process) => return None,
@@ -99,11 +99,14 @@ fn jdk_archive(kernel: &mut Kernel, at: usize, path: &Path) -> Option<PathBuf> {
 
     let executable = std::fs::read_link(format!("/proc/{}/exe", kernel.scheduler[at].id)).ok()?;
     let home = executable.ancestors().nth(2).filter(|it| !path.starts_with(it))?;
-    let archive = home.join(JDK_ARCHIVE);
-    open_file(kernel, at, &archive)?;
+    let archives = home.join(JDK_ARCHIVES);
+    let read = |name: &str| Header::read(open_file(kernel, at, &archives.join(name))?);
+    let choice = header.jdk_archive(read)?;
 
-    record(kernel, at, archive.clone());
-    Some(archive)
+    for name in choice.inputs.iter().chain([&choice.name]) {
+        record(kernel, at, archives.join(name));
+    }
+    Some(archives.join(choice.name))
 }
 
 fn copy_of_jar(kernel: &mut Kernel, at: usize, path: &Path) -> io::Result<Option<PathBuf>> {
