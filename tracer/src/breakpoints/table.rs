@@ -35,6 +35,14 @@ struct Hold {
     thread: u32,
     /// The number of times that a stalled goroutine has polled for a preemption request.
     polls: u64,
+    /// Whether a JVM's scheduler has been told that the thread blocks.
+    is_compensated: bool,
+}
+
+impl Hold {
+    fn new(visit: Visit, thread: u32) -> Hold {
+        Hold { visit, stalls: Vec::new(), thread, polls: 0, is_compensated: false }
+    }
 }
 
 /// What a thread does at a breakpoint.
@@ -304,7 +312,7 @@ impl Table {
             return Verdict::Remove;
         }
 
-        self.holds.push(Hold { visit, stalls: Vec::new(), thread, polls: 0 });
+        self.holds.push(Hold::new(visit, thread));
         if watches.is_empty() {
             return Verdict::StepOver;
         }
@@ -346,9 +354,17 @@ impl Table {
             return Verdict::StepOver;
         }
         let visit = file_visit(process, thread);
-        self.holds.push(Hold { visit, stalls: Vec::new(), thread, polls: 0 });
+        self.holds.push(Hold::new(visit, thread));
         (self.hit, self.reported) = (Some(SiteHit { host, watches }), Some((visit, host)));
         Verdict::Report
+    }
+
+    /// Notes whether a visit is [compensated](crate::jvm::carrier). Returns whether that is a change.
+    pub(crate) fn set_compensated(&mut self, visit: Visit, is_compensated: bool) -> bool {
+        let hold = self.holds.iter_mut().find(|it| it.visit == visit);
+        hold.is_some_and(|it| {
+            std::mem::replace(&mut it.is_compensated, is_compensated) != is_compensated
+        })
     }
 
     /// Counts a poll by a stalled goroutine, and returns the time until its next poll.
@@ -413,6 +429,7 @@ mod tests {
             path: "".into(),
             sites: (0..count).map(site).collect(),
             go: None,
+            carrier_routine: None,
         }));
         table
     }

@@ -19,7 +19,7 @@ use crate::fs::inodes::Timestamp;
 
 /// A part of each key. A change of the copies' bytes moves the schedules of stored runs,
 /// because a pack has only the originals. Raise this and the harness's `SCHEDULE` with it.
-const FORMAT: &str = "2";
+const FORMAT: &str = "3";
 /// The names in a copy's directory: the jar or the root of the changed classes, and a sentence about
 /// those that run unchanged.
 const COPY: &str = "copy";

@@ -6,7 +6,7 @@
 
 use std::fmt::Write as _;
 
-use super::helper;
+use super::{carrier, helper};
 
 /// The `p_type` of the table of sites, in the range of operating systems.
 pub(crate) const TABLE_SEGMENT: u32 = 0x6777_7773;
@@ -54,6 +54,11 @@ pub(crate) fn read_table(table: &[u8], offset: u64) -> Option<Vec<(Probe, u64)>>
     Some(probes.into_iter().zip(first..).collect())
 }
 
+/// The file offset of the [routine](carrier::routine) for stalls, given that of the first `ret`.
+pub(crate) fn carrier_routine(first_site: u64) -> Option<u64> {
+    first_site.checked_sub((carrier::routine().len() + JUMP.len()) as u64)
+}
+
 fn table(probes: &[Probe]) -> String {
     let mut table = String::new();
     for Probe { position, function, file, line, bytes } in probes {
@@ -84,7 +89,9 @@ pub(super) fn write(class: &str, probes: &[Probe]) -> Vec<u8> {
 
     let (strings, table) = (format!("\0{}\0", symbol(class)), table(probes));
     let data_bytes = STRINGS + strings.len();
-    let (code, code_bytes) = (data_bytes.next_multiple_of(PAGE), JUMP.len() + probes.len());
+    let (code, routine) = (data_bytes.next_multiple_of(PAGE), carrier::routine());
+    let native_bytes = JUMP.len() + probes.len();
+    let code_bytes = routine.len() + native_bytes;
 
     let mut out = b"\x7fELF\x02\x01\x01\0\0\0\0\0\0\0\0\0".to_vec();
     let mut put = |width: usize, numbers: &[usize]| {
@@ -115,10 +122,11 @@ pub(super) fn write(class: &str, probes: &[Probe]) -> Vec<u8> {
     // The null symbol, and a global function in some section.
     put(8, &[0, 0, 0]);
     put(2, &[1, 0, 0x12, 1]);
-    put(8, &[code, code_bytes]);
+    put(8, &[code + routine.len(), native_bytes]);
 
     out.extend(strings.bytes());
     out.resize(code, 0);
+    out.extend(routine);
     out.extend(JUMP);
     out.resize(code + code_bytes, RET);
     out.extend(table.bytes());

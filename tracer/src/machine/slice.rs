@@ -13,6 +13,7 @@ use crate::arch::{rdrand, trampoline};
 use crate::breakpoints::goroutine;
 use crate::breakpoints::table::Verdict;
 use crate::error::TraceError;
+use crate::jvm::carrier;
 use crate::kernel::digest::hash;
 use crate::kernel::state::Kernel;
 use crate::limits;
@@ -205,7 +206,20 @@ fn pass_breakpoint(
     let r = Registers { rip: r.ip() - 1, ..r };
     kernel.scheduler[at].set_registers(r)?;
 
-    match kernel.breakpoints.table.visit(visit, host, number, kernel.scheduler.now()) {
+    let table = &mut kernel.breakpoints.table;
+    let verdict = table.visit(visit, host, number, kernel.scheduler.now());
+    let base = r.ip().wrapping_sub(visit.offset);
+
+    // A JVM learns of a stall's start and end. The thread then hits this breakpoint again.
+    let is_stalled = verdict == Verdict::Stall;
+    if let Some(routine) = table.image(visit.image).carrier_routine
+        && table.set_compensated(visit, is_stalled)
+        && let Some(r) = carrier::call(id, r, base.wrapping_add(routine), is_stalled)
+    {
+        return kernel.scheduler[at].set_registers(r).map(|()| None);
+    }
+
+    match verdict {
         Verdict::Remove => {
             remove_from_others(kernel, visit, original);
             return tracee::poke(id, r.ip(), original).map(|()| None);
@@ -236,7 +250,6 @@ fn pass_breakpoint(
             let table = &kernel.breakpoints.table;
             let go = table.image(visit.image).go;
             let go = go.filter(|_| table.is_preemptible(visit.image, visit.offset));
-            let base = r.ip().wrapping_sub(visit.offset);
             if let Some(r) = go.and_then(|go| goroutine::preempt(id, r, go, base)) {
                 return kernel.scheduler[at].set_registers(r).map(|()| None);
             }

@@ -139,6 +139,8 @@ pub struct Image {
     /// Sorted by name.
     pub sites: Vec<Site>,
     pub(crate) go: Option<GoRuntime>,
+    /// For rewritten classes, the file offset of the routine that [compensates](crate::jvm::carrier).
+    pub(crate) carrier_routine: Option<u64>,
 }
 
 /// The reason why a file has no sites. Each message continues a sentence about the file.
@@ -318,7 +320,7 @@ impl Image {
     pub fn read(file: &File, path: &Path, scope: &Scope) -> Result<Image, NoSites> {
         if crate::jvm::is_jar(path) || file.metadata()?.is_dir() {
             let sites = merge(jvm::read_classes(path, scope)?);
-            return Ok(Image { path: path.to_owned(), sites, go: None });
+            return Ok(Image { path: path.to_owned(), sites, go: None, carrier_routine: None });
         }
 
         // The ELF parser does not distinguish I/O errors from corruption, so try a read first.
@@ -329,16 +331,19 @@ impl Image {
             return Err(NoSites::Format);
         }
         let filter = Filter::new(scope);
+        let mut carrier_routine = None;
         // A Go binary must never reach the native reader, which would treat Go's runtime as product
         // code and goroutines as threads.
         let (candidates, go) = if is_go(&elf) {
             go::read(&elf, &filter)?
         } else if let Some(candidates) = jvm::read_library(&elf) {
+            let first_site = candidates.first().map(|it| it.point.offset);
+            carrier_routine = first_site.and_then(crate::jvm::library::carrier_routine);
             (candidates, None)
         } else {
             (native::read(&elf, path, &filter)?, None)
         };
-        Ok(Image { path: path.to_owned(), sites: merge(candidates), go })
+        Ok(Image { path: path.to_owned(), sites: merge(candidates), go, carrier_routine })
     }
 
     /// The indices of the sites that `name` selects: the exact matches or, failing that, the sites
