@@ -10,6 +10,7 @@ use crate::scene::{Scene, read_json};
 
 const RUN: &str = "run --system shelf.toml --seed 1 --mode lockstep";
 const STALL: &str = "faults = []\n[[fault]]\nkind = 'stall'\nwhen = { site = 'shelf.Shelf.answer+lock.1' }\nfor = '300ms'";
+const VIRTUAL_THREADS: [&str; 2] = ["new Thread(", "Thread.ofVirtual().unstarted("];
 
 /// Compiles the server into the directory `name` and into `name.jar`.
 fn build(scene: &Scene, name: &str, edit: [&str; 2]) {
@@ -151,6 +152,52 @@ fn a_thread_dump_names_a_deadlock_in_both_modes_and_changes_no_digest() {
         let done = scene.whitewater(&format!("{run} --out out")).expect(VIOLATION);
         assert!(done.words().contains(&format!("no-progress (in {methods})")), "{}", done.words());
         assert!(done.words().contains("in a deadlock"));
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn virtual_threads_deadlock_under_the_same_signatures() {
+    let Some(scene) = shelf("jvm-virtual-hangs") else { return };
+    build(&scene, "old", VIRTUAL_THREADS);
+    for (bug, mode, methods) in [
+        ("locks", "tcp --recovery-limit 1s", "Shelf::flush and Shelf::rotate"),
+        ("locks", "lockstep --repeat 2", "Shelf::flush and Shelf::rotate"),
+        ("monitors", "lockstep", "Shelf::compact and Shelf::rebuild"),
+    ] {
+        let run =
+            format!("run --system shelf.toml --seed 1 --mode {mode} --faults none --env BUG={bug}");
+        let done = scene.whitewater(&format!("{run} --out out")).expect(VIOLATION);
+        assert!(done.words().contains(&format!("no-progress (in {methods})")), "{}", done.words());
+    }
+}
+
+#[test]
+#[ignore = "second tier"]
+fn others_serve_while_a_virtual_thread_stalls_on_the_only_carrier() {
+    let Some(scene) = shelf("jvm-virtual-stall") else { return };
+    build(&scene, "old", VIRTUAL_THREADS);
+    scene.file("stall.toml", STALL);
+    system(&scene, "-Djdk.virtualThreadScheduler.parallelism=1 -jar {system_dir}/old.jar", "");
+
+    let done = scene.whitewater(&format!("{RUN} stall.toml --repeat 2 --out out")).expect(VALID);
+    let words = done.words();
+    assert!(words.contains(" under faults") && !words.contains("(0 under faults"), "{words}");
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_required_archive_is_replaced_by_one_with_its_settings() {
+    let Some(scene) = shelf("jvm-archives") else { return };
+    scene.file("stall.toml", STALL);
+    let (no_coops, compact) = ("-XX:-UseCompressedOops", "-XX:+UseCompactObjectHeaders");
+
+    for settings in [no_coops, compact, &format!("{no_coops} {compact}")] {
+        let dump = "-XX:ArchiveClassesAtExit=top.jsa -cp $PWD/old.jar Absent";
+        shell(&scene, &format!("rm -f top.jsa; java {settings} {dump}; test -f top.jsa"));
+        let archive = "-Xshare:on -XX:SharedArchiveFile={system_dir}/top.jsa";
+        system(&scene, &format!("{settings} {archive} -jar {{system_dir}}/old.jar"), "");
+        scene.whitewater(&format!("{RUN} stall.toml --out out")).expect(VALID);
     }
 }
 

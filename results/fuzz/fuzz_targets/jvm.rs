@@ -1,9 +1,10 @@
 #![no_main]
 
-use tracer::jvm::{Selection, blocked_threads, changes, sites_of};
+use tracer::jvm::{FileDump, Selection, blocked_threads, changes, lock_owners, sites_of};
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| {
     blocked_threads(&String::from_utf8_lossy(bytes));
+    FileDump::parse(&String::from_utf8_lossy(bytes)).blocked(&lock_owners(bytes));
 
     let (directory, all) = (tempfile::tempdir().unwrap(), Selection::default());
     for name in ["A.class", "a.jar"] {

@@ -9,11 +9,13 @@
 
 mod archive;
 mod bytecode;
+pub(crate) mod carrier;
 mod changes;
 pub(crate) mod class_archive;
 mod class_file;
 mod class_path;
 pub(crate) mod copies;
+mod heap_dump;
 mod helper;
 pub(crate) mod library;
 mod origin;
@@ -26,8 +28,9 @@ mod thread_dump;
 pub use archive::sites_of;
 pub use changes::changes;
 pub use class_path::{is_jar, jars_below, with_dependencies};
+pub use heap_dump::lock_owners;
 pub use helper::misses_helper;
 pub use library::{Position, Probe};
 pub(crate) use origin::is_common_jni;
 pub use origin::{Selection, is_of_jdk, is_own_class, site_name};
-pub use thread_dump::blocked_threads;
+pub use thread_dump::{FileDump, blocked_threads};

@@ -105,10 +105,33 @@ fn a_copy_may_have_more_entries_than_a_plain_zip_file() {
 
 #[test]
 fn a_class_archive_is_known_by_its_contents() {
-    use class_archive::Layer;
-    assert_eq!(Layer::of(&[0xa2, 0xab, 0x0b, 0xf0, 7][..]), Some(Layer::Base));
-    assert_eq!(Layer::of(&[0xa8, 0xab, 0x0b, 0xf0, 7][..]), Some(Layer::Top));
-    assert_eq!(Layer::of(&b"notes.jsa"[..]), None);
+    use class_archive::{Header, Layer};
+    let layer = |bytes: &[u8]| Header::read(bytes).map(|it| it.layer);
+    assert_eq!(layer(&[0xa2, 0xab, 0x0b, 0xf0, 7]), Some(Layer::Base));
+    assert_eq!(layer(&[0xa8, 0xab, 0x0b, 0xf0, 7]), Some(Layer::Top));
+    assert_eq!(layer(b"notes.jsa"), None);
+}
+
+#[test]
+fn a_class_archive_is_replaced_by_that_of_the_jdk_with_its_settings() {
+    let header = |name: &str| {
+        let (has_coops, has_coh) = (!name.contains("_nocoops"), name.contains("_coh"));
+        let checksum = name.len() as u8;
+        let bytes = [0xa2, 0xab, 0x0b, 0xf0, checksum, 1, has_coh.into(), 0, has_coops.into(), 1];
+        class_archive::Header::read(&bytes[..])
+    };
+    let choose = |own: &str, jdk: &[&str]| {
+        let read = |name: &str| header(name).filter(|_| jdk.contains(&name));
+        header(&format!("own{own}")).unwrap().jdk_archive(read).map(|it| it.name)
+    };
+
+    let all = ["classes.jsa", "classes_nocoops.jsa", "classes_coh.jsa", "classes_nocoops_coh.jsa"];
+    for name in all {
+        assert_eq!(choose(name, &all).as_deref(), Some(name));
+    }
+    // JDK 17 has only the first two.
+    assert_eq!(choose(all[1], &all[..2]).as_deref(), Some(all[1]));
+    assert_eq!(choose(all[0], &[]), None);
 }
 
 #[test]
@@ -251,6 +274,77 @@ fn a_compiled_wait_has_released_one_of_its_monitors() {
     // Once it is notified, it waits for the monitor, and can close a cycle.
     let notified = nested.replace("WAITING", "BLOCKED");
     assert_eq!(holders(dump(&[&notified, trim], "")), ["a/A::drain", "a/A::trim"]);
+}
+
+/// The holders in a dump file, given the owner of the lock at which each thread is parked.
+fn holders_in_file(text: &str, owners: &[(u64, u64)]) -> Vec<String> {
+    let tasks = FileDump::parse(text).blocked(&owners.iter().copied().collect());
+    tasks.into_iter().filter_map(|it| Some(it.holder?.function)).collect()
+}
+
+#[test]
+fn virtual_threads_are_followed_through_monitors_and_explicit_locks() {
+    let text = r#"
+#21 "" virtual WAITING 2027-01-01T00:00:00Z
+    at java.base/java.lang.VirtualThread.park(VirtualThread.java:738)
+    - parking to wait for <java.util.concurrent.locks.ReentrantLock$NonfairSync@2a>
+    at java.base/java.util.concurrent.locks.LockSupport.park(LockSupport.java:221)
+    at app//a.A.size(A.java:3)
+    at a.A.put(A.java:4)
+    - locked <a.State@1f>
+
+#22 "a "name"" virtual BLOCKED 2027-01-01T00:00:00Z
+    at a.A.trim(A.java:5)
+    - waiting to lock <a.State@1f>
+
+#23 "" virtual BLOCKED 2027-01-01T00:00:00Z
+    at java.base/java.lang.Object.wait0(Native Method)
+    - waiting to lock <a.State@3b>
+    at a.A.notified(A.java:6)
+    - locked <a.State@3b>
+"#;
+    assert!(FileDump::parse(text).lacks_owners());
+    assert_eq!(holders_in_file(text, &[(21, 22)]), ["a/A::put", "a/A::trim"]);
+    assert_eq!(holders_in_file(text, &[]), [""; 0]);
+    assert_eq!(holders_in_file(&text.replace(" virtual", ""), &[(21, 22)]), [""; 0]);
+    assert_eq!(holders_in_file(&text.replace("WAITING", "TIMED_WAITING"), &[(21, 22)]), [""; 0]);
+
+    // JDK 21 lists only the calls.
+    let thread = |id, method| {
+        format!(
+            "#{id} \"\" virtual
+      java.base/java.util.concurrent.locks.LockSupport.park(LockSupport.java:219)
+      java.base/java.util.concurrent.locks.ReentrantLock.lock(ReentrantLock.java:322)
+      a.A.{method}(A.java:3)\n"
+        )
+    };
+    let text = thread(21, "put") + &thread(22, "trim");
+    assert_eq!(holders_in_file(&text, &[(21, 22), (22, 21)]), ["a/A::put", "a/A::trim"]);
+}
+
+#[test]
+fn a_heap_dump_has_the_owner_of_the_lock_at_which_a_thread_is_parked() {
+    let ids = |all: &[u64]| Vec::from_iter(all.iter().flat_map(|it| it.to_be_bytes()));
+    let sized = |body: &[u8]| [&(body.len() as u32).to_be_bytes(), body].concat();
+    let record = |tag: u8, body: &[u8]| [vec![tag, 0, 0, 0, 0], sized(body)].concat();
+    let start = |tag: u8, id, class| [vec![tag], ids(&[id]), vec![0; 4], ids(&[class])].concat();
+    let object = |id, class, values: &[u64]| [start(0x21, id, class), sized(&ids(values))].concat();
+    let class = |id, superclass, names: &[u64]| {
+        let fields = names.iter().flat_map(|it| [ids(&[*it]), vec![2]].concat()).collect();
+        [start(0x20, id, superclass), vec![0; 49], vec![names.len() as u8], fields].concat()
+    };
+
+    let mut dump = [&b"JAVA PROFILE 1.0.2\0\0\0\0\x08"[..], &[0; 8]].concat();
+    for (id, name) in [(1, "tid"), (2, "parkBlocker"), (3, "exclusiveOwnerThread")] {
+        dump.extend(record(1, &[ids(&[id]), name.into()].concat()));
+    }
+    // The waiter's class extends `Thread`, and has a `tid` of its own.
+    let classes = [class(10, 0, &[1, 2]), class(11, 10, &[1]), class(12, 0, &[3])];
+    let objects = [object(50, 11, &[7, 21, 52]), object(51, 10, &[22, 0]), object(52, 12, &[51])];
+    dump.extend(record(0x1c, &[classes, objects].concat().concat()));
+
+    assert_eq!(lock_owners(&dump), [(21, 22)].into());
+    assert!((0..dump.len()).all(|end| lock_owners(&dump[..end]).is_empty()));
 }
 
 proptest! {

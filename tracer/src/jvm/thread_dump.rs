@@ -3,8 +3,11 @@
 //! Many threads queue behind a deadlock, and which of them do depends on the load. So the waits are
 //! followed to their end: a cycle, or a thread that holds a monitor and waits for something else.
 
+mod file;
+
 use std::collections::BTreeMap;
 
+pub use self::file::FileDump;
 use super::origin::{is_of_jdk, is_own_class};
 use crate::hang::{Frame, Obstacle, Task};
 
@@ -95,8 +98,7 @@ impl<'a> Thread<'a> {
                 (self.awaited, self.released) = (Some(lock), Some(lock))
             }
             "waiting on" => self.released = Some(lock),
-            // Conditions, latches and futures are awaited by design.
-            "parking to wait for" if class.contains("Lock") => self.awaited = Some(lock),
+            "parking to wait for" if is_lock(class) => self.awaited = Some(lock),
             "locked" if self.released != Some(lock) => {
                 self.monitors.push((lock, self.calls.len().checked_sub(1)?));
             }
@@ -139,6 +141,11 @@ impl<'a> Thread<'a> {
         let wrappers = own.iter().take_while(|it| is_lock_wrapper(it)).count();
         own.split_off(wrappers.min(own.len().saturating_sub(1)))
     }
+}
+
+/// Conditions, latches and futures are awaited by design.
+fn is_lock(class: &str) -> bool {
+    class.contains("Lock")
 }
 
 /// As in `AutoCloseableLock::acquire` and `RaftLog::writeLock`.
@@ -247,6 +254,10 @@ fn blocked(mut threads: Vec<Thread<'_>>, deadlocks: &str) -> Vec<Task> {
     for deadlock in deadlocks.split(DEADLOCK).skip(1) {
         add_deadlock(&threads, deadlock, &mut owners);
     }
+    follow_waits(&threads, &owners)
+}
+
+fn follow_waits(threads: &[Thread<'_>], owners: &BTreeMap<u64, Owner>) -> Vec<Task> {
     let next = |at: usize| owners.get(&threads[at].awaited?).copied();
 
     // Each walk ends at a thread that an earlier one has visited, so the time is linear.

@@ -45,8 +45,9 @@ pub const CATCH_UP_FACTOR: u64 = 4;
 pub const SILENCE_MIN: Duration = Duration::from_secs(5);
 /// The time between two samples of the stacks. Only what is stuck in both is reported.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-/// The time that a JVM has for its second thread dump, at the end of that interval.
-pub const DUMP_TIME: Duration = Duration::from_millis(400);
+/// The requests for a JVM's thread dump within that interval. With virtual threads, the first only
+/// starts its attach listener.
+pub const DUMPS: u32 = 3;
 /// A recovery limit below this is extended if the system is down or has served no client.
 pub const EXTENDED_RECOVERY_BELOW: Duration = Duration::from_secs(120);
 

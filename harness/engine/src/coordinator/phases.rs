@@ -48,7 +48,7 @@ pub(super) enum Phase {
     /// Unanswered commands of `[api]` are repeated. Any earlier, they could overwrite a difference.
     Concluding,
     /// Between the two samples of the stacks.
-    Sampling { until: Nanos, is_dump_due: bool },
+    Sampling { until: Nanos, dumps_left: u32 },
     /// Nodes are stopped: with SIGTERM, or with SIGKILL if `killing`.
     Stopping { until: Nanos, killing: bool },
     /// The run is over, or has not begun.
@@ -105,10 +105,8 @@ impl Coordinator {
             Phase::FinalReads { .. } => self.await_final_reads(now, out),
             Phase::Comparing => self.await_comparison(now, out),
             Phase::Concluding => self.await_retries(now, out),
-            Phase::Sampling { until, is_dump_due: true } if now >= until => {
-                out.push(Action::DumpThreads);
-                let until = now.saturating_add(nanos(limits::DUMP_TIME));
-                Some(Phase::Sampling { until, is_dump_due: false })
+            Phase::Sampling { until, dumps_left: left @ 1.. } if now >= until => {
+                Some(dump_threads(now, left, out))
             }
             Phase::Sampling { until, .. } if now >= until => {
                 out.push(Action::SampleStacks);
@@ -415,10 +413,7 @@ impl Coordinator {
             return self.begin_stop(now, Ending::Completed, out);
         }
         out.push(Action::SampleStacks);
-        out.push(Action::DumpThreads);
-
-        let wait = limits::SAMPLE_INTERVAL - limits::DUMP_TIME;
-        Phase::Sampling { until: now.saturating_add(nanos(wait)), is_dump_due: true }
+        dump_threads(now, limits::DUMPS, out)
     }
 
     fn await_exits(
@@ -504,4 +499,11 @@ impl Coordinator {
         let wait = if orderly { limits::ORDERLY_STOP } else { limits::KILL_TIMEOUT };
         Phase::Stopping { until: now.saturating_add(nanos(wait)), killing: !orderly }
     }
+}
+
+/// Requests the next of the dumps that are left.
+fn dump_threads(now: Nanos, left: u32, out: &mut Vec<Action>) -> Phase {
+    out.push(Action::DumpThreads);
+    let until = now.saturating_add(nanos(limits::SAMPLE_INTERVAL / limits::DUMPS));
+    Phase::Sampling { until, dumps_left: left - 1 }
 }

@@ -62,3 +62,6 @@ pub const RESERVED_BYTES: usize = 64 << 10;
 
 /// How often node logs are polled in real time: the resolution of their times.
 pub const MARK: Duration = Duration::from_millis(5);
+
+/// The time that a JVM has to start its attach listener, and for each dump.
+pub const ATTACH_TIMEOUT: Duration = Duration::from_secs(3);

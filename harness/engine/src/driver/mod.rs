@@ -28,6 +28,7 @@ mod thread_dumps;
 mod trace_tail;
 mod tries;
 mod twins;
+mod virtual_threads;
 mod watcher;
 
 pub use container::LIBRARIES;

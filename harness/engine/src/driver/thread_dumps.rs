@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::Path;
+use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use protocol::NodeId;
@@ -17,8 +18,9 @@ use tracer::origin::Runtime;
 
 use super::record::records::Records;
 use super::stacks::keep_stuck;
+use super::virtual_threads::VirtualThreads;
 
-/// Two dumps of several thousand threads fit.
+/// Three dumps of several thousand threads fit.
 const OUTPUT_BYTES_MAX: u64 = 64 << 20;
 
 /// Where the dumps of one JVM appear.
@@ -27,22 +29,34 @@ struct Output {
     file: File,
     /// The offset before the first dump.
     start: u64,
+    virtual_threads: Option<VirtualThreads>,
 }
 
 #[derive(Default)]
 pub(super) struct ThreadDumps(BTreeMap<NodeId, Vec<Output>>);
 
 impl ThreadDumps {
-    /// Returns those of a node's processes to which the caller must send SIGQUIT.
+    /// Returns those of a node's processes to which the caller must send SIGQUIT. `timeout` is the
+    /// real time for which a JVM's answer is awaited.
     pub(super) fn prepare(
         &mut self,
         node: &NodeId,
         pids: &[i32],
+        timeout: Duration,
         run: &RunDir,
         records: &mut Records,
     ) -> Vec<i32> {
         let log = run.node_log(node);
+        let is_first = !self.0.contains_key(node);
         let outputs = self.0.entry(node.clone()).or_insert_with(|| outputs(pids, &log));
+
+        for output in outputs.iter_mut().filter(|it| pids.contains(&it.pid)) {
+            if is_first {
+                output.virtual_threads = VirtualThreads::attach(output.pid, timeout);
+            } else if let Some(virtual_threads) = &mut output.virtual_threads {
+                virtual_threads.request_dump();
+            }
+        }
 
         if !outputs.is_empty() {
             let length = log.metadata().map_or(0, |it| it.len());
@@ -62,7 +76,16 @@ impl ThreadDumps {
 }
 
 impl Output {
+    /// Without a heap dump, only the dump at SIGQUIT shows a cycle of `java.util.concurrent` locks.
     fn blocked(&self) -> Vec<Task> {
+        let platform = self.blocked_platform_threads();
+        let all = self.virtual_threads.as_ref().map(VirtualThreads::blocked).unwrap_or_default();
+
+        let holders = |tasks: &[Task]| tasks.iter().filter(|it| it.holder.is_some()).count();
+        if all.is_empty() || holders(&all) < holders(&platform) { platform } else { all }
+    }
+
+    fn blocked_platform_threads(&self) -> Vec<Task> {
         let length = self.file.metadata().map_or(0, |it| it.len()).saturating_sub(self.start);
         let mut bytes = vec![0; length.min(OUTPUT_BYTES_MAX) as usize];
         if self.file.read_exact_at(&mut bytes, self.start).is_err() {
@@ -97,7 +120,8 @@ fn outputs(pids: &[i32], log: &Path) -> Vec<Output> {
         if let Ok(file) = File::open(path)
             && let Ok(about) = file.metadata()
         {
-            by_inode.insert((about.dev(), about.ino()), Output { pid, file, start: about.len() });
+            let output = Output { pid, file, start: about.len(), virtual_threads: None };
+            by_inode.insert((about.dev(), about.ino()), output);
         }
     }
 

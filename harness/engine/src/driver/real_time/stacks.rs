@@ -6,6 +6,7 @@ use nix::unistd::Pid;
 
 use super::RealTime;
 use super::transport::Transport;
+use crate::driver::limits::ATTACH_TIMEOUT;
 use crate::driver::stacks::grouped;
 
 impl RealTime {
@@ -22,9 +23,8 @@ impl RealTime {
         {
             let below = descendants_of(*first).into_iter().map(|it| it.pid);
             let pids = Vec::from_iter([*first].into_iter().chain(below));
-            for pid in
-                self.thread_dumps.prepare(node, &pids, &self.launcher.run_dir, &mut self.records)
-            {
+            let (run, records) = (&self.launcher.run_dir, &mut self.records);
+            for pid in self.thread_dumps.prepare(node, &pids, ATTACH_TIMEOUT, run, records) {
                 // The process may have exited.
                 let _ = kill(Pid::from_raw(pid), Signal::SIGQUIT);
             }

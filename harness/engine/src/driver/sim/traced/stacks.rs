@@ -1,5 +1,7 @@
 //! Samples the threads and goroutines of traced nodes that seem stuck.
 
+use std::time::Duration;
+
 use tracer::TraceError;
 use tracer::hang::Obstacle;
 
@@ -29,6 +31,7 @@ impl Traced {
             for pid in self.thread_dumps.prepare(
                 &node.id,
                 &pids,
+                Duration::ZERO,
                 &self.sim.launcher.run_dir,
                 &mut self.sim.records,
             ) {
