@@ -17,8 +17,8 @@ use tracer::jvm::{FileDump, lock_owners};
 
 use super::stacks::keep_stuck;
 
-/// The start of the name of a platform thread that the JDK starts with its first virtual thread.
-const SERVICE_THREAD: &str = "VirtualThread-";
+/// The prefixes of the platform threads that serve virtual threads. JDK 21 starts each on demand.
+const SERVICE_THREADS: [&str; 2] = ["VirtualThread-", "Read-Poller"];
 /// The heap of a JVM with a larger resident set is not dumped.
 const RESIDENT_KIB_MAX: u64 = 1 << 20;
 const CONNECT_INTERVAL: Duration = Duration::from_millis(10);
@@ -49,7 +49,7 @@ impl VirtualThreads {
     pub(super) fn attach(pid: i32, timeout: Duration) -> Option<Self> {
         let threads = fs::read_dir(format!("/proc/{pid}/task")).ok()?.flatten();
         let mut names = threads.filter_map(|it| fs::read_to_string(it.path().join("comm")).ok());
-        names.find(|it| it.starts_with(SERVICE_THREAD))?;
+        names.find(|name| SERVICE_THREADS.iter().any(|it| name.starts_with(it)))?;
 
         let mut jvm = VirtualThreads {
             pid,
