@@ -3,14 +3,11 @@
 //! The reader that judges a named file decides. A history that it cannot read must still be
 //! reported, so a file also counts if it looks like a damaged one.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use checker::value::Value;
+use results::ShouldStop;
 use results::history::{Content, HistoryReader, HistorySource};
-use results::{RunDir, ShouldStop};
-use walkdir::{DirEntry, WalkDir};
-
-use super::folder;
 
 /// Extensions that declare a history, even if the file is empty or damaged beyond recognition.
 const EXTENSIONS: [&str; 2] = [".jsonl", ".edn"];
@@ -31,22 +28,6 @@ pub fn is_history(source: &HistorySource, should_stop: &ShouldStop) -> bool {
                 .is_some_and(|event| &*event.f != "txn" || event.value != Value::Null),
             Err(error) => !matches!(error, results::Error::Line { .. }),
         }
-}
-
-/// The files of operations in a run's directory that the run did not record.
-pub fn histories_added_to(run: &RunDir, should_stop: &ShouldStop) -> Vec<PathBuf> {
-    let is_recorded = |path: &Path| {
-        let files = [run.history(), run.faults(), run.messages(), run.manifest(), run.verdict()];
-        let has_name = |it: &PathBuf| it == path;
-        files.iter().chain(&[run.nodes_dir(), run.path().join("commands")]).any(has_name)
-    };
-    // Commands such as `shrink` store further runs below a run.
-    let is_searched = |it: &DirEntry| !is_recorded(it.path()) && !folder::is_run(it.path());
-    let entries = WalkDir::new(run.path()).min_depth(1).sort_by_file_name().into_iter();
-    let paths = entries.filter_entry(is_searched).flatten().map(DirEntry::into_path);
-    let is_history =
-        |it: &PathBuf| it.is_file() && HistorySource::path(it).is_mostly_operations(should_stop);
-    paths.filter(is_history).collect()
 }
 
 fn looks_like_history(source: &HistorySource, should_stop: &ShouldStop) -> bool {

@@ -5,9 +5,10 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use results::RunId;
 use results::history::{Folder, HistorySource};
+use results::{RunDir, RunId, ShouldStop};
 use serde_json::{Map, Value as Json};
+use walkdir::{DirEntry, WalkDir};
 
 use super::{content, until_interrupted};
 
@@ -129,6 +130,22 @@ pub fn is_run(path: &Path) -> bool {
         Ok(json) => has_own_keys(&json),
         Err(_) => !content::is_history(&HistorySource::path(&manifest), &until_interrupted()),
     }
+}
+
+/// The files of operations in a run's directory that the run did not record.
+pub fn histories_added_to(run: &RunDir, should_stop: &ShouldStop) -> Vec<PathBuf> {
+    let is_recorded = |path: &Path| {
+        let files = [run.history(), run.faults(), run.messages(), run.manifest(), run.verdict()];
+        let has_name = |it: &PathBuf| it == path;
+        files.iter().chain(&[run.nodes_dir(), run.path().join("commands")]).any(has_name)
+    };
+    // Commands such as `shrink` store further runs below a run.
+    let is_searched = |it: &DirEntry| !is_recorded(it.path()) && !is_run(it.path());
+    let entries = WalkDir::new(run.path()).min_depth(1).sort_by_file_name().into_iter();
+    let paths = entries.filter_entry(is_searched).flatten().map(DirEntry::into_path);
+    let is_history =
+        |it: &PathBuf| it.is_file() && HistorySource::path(it).is_mostly_operations(should_stop);
+    paths.filter(is_history).collect()
 }
 
 fn has_file(folder: &Folder, name: &str) -> bool {

@@ -222,7 +222,7 @@ impl Discovery {
 
     /// A run is one subject, so a history that its user has put into it is only named.
     fn run(&mut self, run: RunDir) {
-        for path in content::histories_added_to(&run, &until_interrupted()) {
+        for path in folder::histories_added_to(&run, &until_interrupted()) {
             self.skip(&path, Why::Unexamined("in a run, to be checked by itself"));
         }
         self.subjects.push(Subject::Run(run));
