@@ -45,6 +45,8 @@ struct Layout {
     /// The used length of `wakes`.
     woken: AtomicU64,
     wakes: [Wake; WAKES_MAX],
+    /// The writes that have bypassed the tracer.
+    writes: AtomicU64,
 }
 
 /// A deferred `FUTEX_WAKE`.
@@ -62,6 +64,7 @@ pub(crate) const YIELD_AT: u64 = ADDRESS + std::mem::offset_of!(Layout, yield_at
 pub(crate) const READS_NS: u64 = ADDRESS + std::mem::offset_of!(Layout, reads_ns) as u64;
 pub(crate) const GO_DRAWS: u64 = ADDRESS + std::mem::offset_of!(Layout, go_draws) as u64;
 pub(crate) const NOTIFICATIONS: u64 = ADDRESS + std::mem::offset_of!(Layout, notifications) as u64;
+pub(crate) const WRITES: u64 = ADDRESS + std::mem::offset_of!(Layout, writes) as u64;
 pub(crate) const BUDGET: u64 = ADDRESS + std::mem::offset_of!(Layout, budget) as u64;
 pub(crate) const WOKEN: u64 = ADDRESS + std::mem::offset_of!(Layout, woken) as u64;
 pub(crate) const WAKES: u64 = ADDRESS + std::mem::offset_of!(Layout, wakes) as u64;
@@ -126,6 +129,10 @@ impl SharedPage {
 
     pub(crate) fn take_notifications(&self) -> u64 {
         self.layout().notifications.swap(0, Ordering::Relaxed)
+    }
+
+    pub(crate) fn take_writes(&self) -> u64 {
+        self.layout().writes.swap(0, Ordering::Relaxed)
     }
 
     fn layout(&self) -> &Layout {

@@ -5,6 +5,7 @@ pub(crate) mod crash;
 pub(crate) mod digest;
 pub(crate) mod journal;
 pub(crate) mod lifecycle;
+pub(crate) mod send_samples;
 mod signals;
 pub(crate) mod state;
 pub(crate) mod unwinder;

@@ -27,6 +27,7 @@ use crate::fs::watch::{FileEvent, FileOp, Watch};
 use crate::gdb::Stub;
 use crate::kernel::caveat::Caveat;
 use crate::kernel::digest::{Digest, hash};
+use crate::kernel::send_samples::SendSamples;
 use crate::kernel::view::View;
 use crate::limits;
 use crate::network::tcp::Network;
@@ -49,6 +50,9 @@ pub(crate) struct HostState {
     pub(crate) name: String,
     pub(crate) clock: HostClock,
     readings: Readings,
+    /// Its writes to sockets since the threads last began to run. Those that bypass the tracer also
+    /// count if they go to a pipe or an eventfd.
+    pub(crate) writes: u64,
 }
 
 type Observer = fn(&mut Kernel, usize) -> Result<bool, TraceError>;
@@ -81,6 +85,7 @@ pub(crate) struct Kernel {
     /// A tracee has made a FIFO, so an `open` may block.
     pub(crate) has_fifos: bool,
     pub(crate) view: View,
+    pub(crate) send_samples: SendSamples,
     /// Handles a seccomp stop first, and returns whether that completes it.
     observe: Observer,
     pub(crate) caveats: Vec<Caveat>,
@@ -114,6 +119,7 @@ impl Kernel {
             name,
             clock: HostClock::default(),
             readings: Readings::default(),
+            writes: 0,
         };
         let page = SharedPage::new(folder)?;
 
@@ -140,6 +146,7 @@ impl Kernel {
             proc_text: None,
             has_fifos: false,
             view: View::default(),
+            send_samples: SendSamples::default(),
             observe,
             caveats: Vec::new(),
             busy_loop: None,
@@ -412,6 +419,7 @@ impl Kernel {
             self.scheduler.futex_wake_private(at, address, count);
         }
         self.scheduler.spend_budget(at, made, wakeups);
+        self.hosts[self.scheduler[at].host].writes += self.page.take_writes();
         self.patched_calls += made;
     }
 }

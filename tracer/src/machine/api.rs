@@ -539,6 +539,7 @@ impl Machine {
 
             let since = self.now();
             let mut is_busy = false;
+            self.kernel.hosts.iter_mut().for_each(|it| it.writes = 0);
             while let Some(at) = self.kernel.scheduler.next_thread() {
                 has_run[self.kernel.scheduler[at].host] = true;
                 match run_thread(&mut self.kernel, at, is_overdue) {

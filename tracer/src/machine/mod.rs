@@ -5,6 +5,7 @@ mod commands;
 pub(crate) mod courier;
 mod debugging;
 mod jvm;
+mod samples;
 mod sites;
 mod slice;
 mod stacks;

@@ -6,6 +6,7 @@ use std::os::unix::ffi::OsStrExt as _;
 
 use nix::libc;
 
+use super::stacks::sample_send;
 use crate::arch::decode::{LENGTH_MAX, memory_operand};
 use crate::arch::registers::{INT3, Registers, Snapshot, SyscallAbi as _};
 use crate::arch::signatures::name_of;
@@ -110,6 +111,7 @@ fn handle_stop(kernel: &mut Kernel, at: usize, stop: Stop) -> Result<bool, Trace
             if kernel.pause() {
                 return Ok(false);
             }
+            sample_send(kernel, at, &r);
             if delays_busy_thread(kernel, at, &r) {
                 return Ok(false);
             }

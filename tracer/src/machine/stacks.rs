@@ -1,4 +1,4 @@
-//! Finds the threads and goroutines that spin or wait for a lock, and reads their stacks.
+//! Finds the threads and goroutines that spin, wait for a lock or send, and reads their stacks.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,12 +7,15 @@ use std::path::Path;
 
 use nix::libc;
 use nix::unistd::Pid;
+use rustix::net::sockopt::socket_type;
 
-use super::api::Machine;
-use crate::arch::registers::Registers;
+use crate::arch::registers::{Registers, SyscallAbi as _};
+use crate::arch::trampoline;
 use crate::hang::{self, Obstacle, Task};
+use crate::kernel::state::Kernel;
 use crate::kernel::unwinder::Unwinder;
 use crate::process::program::ProcessId;
+use crate::scheduler::thread::Thread;
 use crate::symbols::frames::{self, Frame};
 use crate::symbols::{Call, GoStacks, go_stacks};
 use crate::tracee;
@@ -25,35 +28,63 @@ struct Candidate {
     registers: Registers,
 }
 
-impl Machine {
-    /// The tasks of a program that cannot go on, the likeliest cause of a hang first: those that
-    /// spin, and then the oldest waiters. This does not change the schedule.
-    #[doc(hidden)]
-    pub fn blocked_tasks(&mut self, program: ProcessId) -> Vec<Task> {
-        let mut all = Vec::new();
-        for process in self.kernel.processes.live(program) {
-            let mut threads = Vec::from_iter(self.kernel.scheduler.threads_of(process));
-            threads.sort_by_key(|it| it.wait_number());
-            let Some(any) = threads.first().map(|it| it.id) else { continue };
-            let candidates = Vec::from_iter(threads.into_iter().filter_map(|it| {
-                Some(Candidate {
-                    id: it.id,
-                    obstacle: it.obstacle()?,
-                    futex: it.futex(),
-                    registers: it.registers().ok()?,
-                })
-            }));
+pub(super) fn blocked_tasks(kernel: &mut Kernel, program: ProcessId) -> Vec<Task> {
+    let mut all = Vec::new();
+    for process in kernel.processes.live(program) {
+        let mut threads = Vec::from_iter(kernel.scheduler.threads_of(process));
+        threads.sort_by_key(|it| it.wait_number());
+        let Some(any) = threads.first().map(|it| it.id) else { continue };
+        let candidates = Vec::from_iter(threads.into_iter().filter_map(|it| {
+            Some(Candidate {
+                id: it.id,
+                obstacle: it.obstacle()?,
+                futex: it.futex(),
+                registers: it.registers().ok()?,
+            })
+        }));
 
-            if self.kernel.processes[process].runtime.is_interpreter() {
-                all.extend(candidates.iter().filter_map(|it| it.task(&[])));
-            } else {
-                all.extend(of_go(any, &candidates).unwrap_or_else(|| of_native(any, &candidates)));
-            }
+        if kernel.processes[process].runtime.is_interpreter() {
+            all.extend(candidates.iter().filter_map(|it| it.task(&[])));
+        } else {
+            all.extend(of_go(any, &candidates).unwrap_or_else(|| of_native(any, &candidates)));
         }
-
-        all.sort_by_key(|it| it.obstacle);
-        all
     }
+
+    all.sort_by_key(|it| it.obstacle);
+    all
+}
+
+/// Samples the stack of a thread at the entry of a syscall, if that sends a message.
+pub(super) fn sample_send(kernel: &mut Kernel, at: usize, r: &Registers) {
+    let sends = [
+        libc::SYS_write,
+        libc::SYS_writev,
+        libc::SYS_sendto,
+        libc::SYS_sendmsg,
+        libc::SYS_sendmmsg,
+    ];
+    let Thread { id, host, .. } = kernel.scheduler[at];
+    if !kernel.send_samples.watches(host) || !sends.contains(&r.number()) {
+        return;
+    }
+
+    let is_stdout = kernel.send_samples.includes_stdout && r.arg(0) == 1;
+    let is_socket = kernel.process(at).dup_fd(r.arg(0)).is_some_and(|it| socket_type(&it).is_ok());
+    if !is_stdout && !is_socket {
+        return;
+    }
+
+    let is_interpreter = kernel.process(at).runtime.is_interpreter();
+    kernel.send_samples.add(host, (r.rip, r.rsp), || {
+        if is_interpreter {
+            return Vec::new();
+        }
+        let rip = trampoline::return_address(r.rip, |at| tracee::read(id, at)).unwrap_or(r.rip);
+        let registers = Registers { rip, ..*r };
+        let sender = [Candidate { id, obstacle: Obstacle::Spin, futex: None, registers }];
+        let tasks = of_go(id, &sender).unwrap_or_else(|| of_native(id, &sender));
+        tasks.into_iter().next().map(|it| it.frames).unwrap_or_default()
+    });
 }
 
 impl Candidate {

@@ -74,7 +74,7 @@ pub(super) fn sys_write(
     match kind {
         SFlag::S_IFREG => return files::change_file(kernel, at, r),
         SFlag::S_IFIFO => kernel.pipes.drain(),
-        SFlag::S_IFSOCK => {}
+        SFlag::S_IFSOCK => kernel.hosts[kernel.scheduler[at].host].writes += 1,
         _ => return Ok(Action::Passthrough),
     }
 

@@ -45,7 +45,10 @@ std::arch::global_asm!(
     "movabs rcx, {budget}",
     "dec qword ptr [rcx]",
     "js 2f",
-    "cmp rdx, {notification_bytes}",
+    "cmp eax, {write}",
+    "jb 6f",
+    "inc qword ptr [rcx + {writes} - {budget}]",
+    "6: cmp rdx, {notification_bytes}",
     "jne 5f",
     "inc qword ptr [rcx + {notifications} - {budget}]",
     // Reset the clock-read limit, as a ptrace stop would.
@@ -93,6 +96,7 @@ std::arch::global_asm!(
     reads = const shared_page::READS_NS,
     notification_bytes = const NOTIFICATION_BYTES,
     notifications = const shared_page::NOTIFICATIONS,
+    writes = const shared_page::WRITES,
     budget = const shared_page::BUDGET,
     woken = const shared_page::WOKEN,
     wakes = const shared_page::WAKES,
@@ -128,6 +132,14 @@ pub(crate) fn template(call: Option<u32>) -> Option<&'static [u8]> {
 /// Whether an address is in a trampoline.
 pub(crate) fn contains(address: u64) -> bool {
     (CODE..CODE + PAGE_BYTES).contains(&address)
+}
+
+/// For a thread at the traced syscall of a trampoline: the address in the program to which it will
+/// return. An unwinder knows only that one.
+pub(crate) fn return_address(ip: u64, read: impl FnOnce(u64) -> Option<[u8; 4]>) -> Option<u64> {
+    let jump = contains(ip).then_some(ip + NEXT_BYTES as u64)?;
+    let distance = i32::from_le_bytes(read(jump + 1)?);
+    (jump + JUMP_BYTES as u64).checked_add_signed(distance.into())
 }
 
 /// BPF instructions that allow the trampolines' untraced syscall, and otherwise fall through.
@@ -190,6 +202,10 @@ mod tests {
             assert!(rest.ends_with(&[&next[..], &[NOP; 2]].concat()));
             let distance = i32::from_le_bytes(jump[1..].try_into().unwrap());
             assert_eq!((slot + code.len() as u64) as i64 + i64::from(distance), address as i64 + 6);
+
+            let ip = slot + (rest.len() - NEXT_BYTES) as u64;
+            let read = |at: u64| code[(at - slot) as usize..].try_into().ok();
+            assert_eq!(return_address(ip, read), Some(address + 6));
         }
     }
 }
