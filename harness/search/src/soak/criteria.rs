@@ -12,6 +12,7 @@ use judge::triage::statistics::Counts;
 use results::exit_code;
 
 use super::tally::Tally;
+use super::tally::groups::FirstRun;
 
 /// The fraction of runs that known failures may leave untested, unless `--max-undecided` is higher.
 /// A known crash leaves each run that it hits untested, so under the usual limit a soak could never
@@ -103,10 +104,22 @@ impl Criteria {
     /// Describes the first criterion that is unmet on this day.
     pub fn unmet(self, tally: &Tally, extent: Extent, today: Day) -> Option<String> {
         let Counts { runs, undecided, harness_failed, .. } = tally.counts;
+        let cancelled = tally.suspect_cancelled_run().map(|it| {
+            format!(
+                "the deadline cancelled run {}, with seed {}: {}",
+                it.run,
+                it.seed_text(),
+                it.reason
+            )
+        });
         if runs == 0 {
-            return Some(
-                "no run finished (the soak must last longer than --time-limit)".to_owned(),
-            );
+            let cancelled = cancelled.map_or(String::new(), |it| format!("; {it}"));
+            return Some(format!(
+                "no run finished (the soak must last longer than --time-limit){cancelled}"
+            ));
+        }
+        if cancelled.is_some() {
+            return cancelled;
         }
 
         if let Some(problem) = tally.suspicions.as_ref().and_then(|it| it.base_problem()) {
@@ -220,6 +233,11 @@ impl Tally {
             Some(_) => Outcome::Undecided,
             None => Outcome::Passed,
         }
+    }
+
+    /// The cancelled run that keeps the soak from passing.
+    pub(crate) fn suspect_cancelled_run(&self) -> Option<FirstRun> {
+        if self.counts.runs == 0 { self.cancelled.first() } else { self.cancelled.runaway() }
     }
 
     fn has_failure(&self, presence: Presence, today: Day) -> bool {

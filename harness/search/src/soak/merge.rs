@@ -217,6 +217,7 @@ fn add_up(
                 record.kept = record.kept.map(|kept| folder.join(kept));
                 reruns.insert((record.run, rank(&record, plan, tally.known())), record);
             }
+            Line::Cancelled(record) => tally.add_cancelled(record),
             Line::Caveat { text } => _ = tally.caveats.insert(text),
             Line::Checks { cell, checks } => tally.add_checks(cell, checks),
             Line::Unchecked { cell, properties } => _ = tally.add_unchecked(cell, properties),

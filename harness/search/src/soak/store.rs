@@ -267,6 +267,7 @@ impl Store {
                     kept.extend(record.kept.is_some().then_some(record));
                 }
             }
+            Line::Cancelled(record) => tally.add_cancelled(record),
             Line::Caveat { text } => _ = tally.caveats.insert(text),
             Line::Checks { cell, checks } => tally.add_checks(cell, checks),
             Line::Unchecked { cell, properties } => _ = tally.add_unchecked(cell, properties),
@@ -576,6 +577,16 @@ impl Store {
     pub(crate) fn add_shrink_result(&mut self, shrink_result: ShrinkResult) -> Result<(), Error> {
         self.log.add(&Line::ShrinkResult(shrink_result.clone()))?;
         self.tally.add_shrink_result(shrink_result);
+        Ok(())
+    }
+
+    /// Logs a run that the deadline cancelled.
+    ///
+    /// # Errors
+    /// The log cannot be written.
+    pub(crate) fn add_cancelled(&mut self, record: Record) -> Result<(), Error> {
+        self.log.add(&Line::Cancelled(record.clone()))?;
+        self.tally.add_cancelled(record);
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 //!
 //! The scheduler chooses runs from these totals, and the summary is computed from them.
 
+pub(crate) mod cancelled;
 pub mod cases;
 mod cell;
 pub(crate) mod contrast;
@@ -36,6 +37,7 @@ pub use self::cell::{CellTally, CheckTally, Omission, add_faults};
 use super::plan::Plan;
 use super::schedule::observe::Thresholds;
 use super::store::log::{AttributionRecord, Experiment, FaultTally, Record, ShrinkResult, Work};
+use super::tally::cancelled::Cancelled;
 use super::tally::contrast::Contrast;
 use super::tally::groups::{
     Accepted, FirstRun, Group, GroupKey, KeptRun, PATTERNS_MAX, RunSet, Undecided, add_to,
@@ -81,6 +83,7 @@ pub struct Tally {
     pub undecided: BTreeMap<Undecided, RunSet>,
     pub suspect_runs: SuspectRuns,
     pub harness_failures: Option<RunSet>,
+    pub cancelled: Cancelled,
     /// By the version of the system under test.
     pub systems: BTreeMap<String, Counts>,
     /// When the newest run ended.
@@ -140,6 +143,7 @@ impl Tally {
             undecided: BTreeMap::new(),
             suspect_runs: SuspectRuns::default(),
             harness_failures: None,
+            cancelled: Cancelled::default(),
             systems: BTreeMap::new(),
             last_unix_ms: 0,
             known_undecided: 0,
@@ -169,6 +173,7 @@ impl Tally {
 
     pub fn add(&mut self, record: &Record, cell_name: &str) {
         self.counts.add(record.verdict);
+        self.cancelled.add_finished(record);
         if let Some(id) = record.origin.as_ref().and_then(|it| it.situation.clone()) {
             *self.situations.entry(id).or_default() += 1;
         }
@@ -258,6 +263,7 @@ impl Tally {
 
     /// Adds a rerun of a failed seed, a retry or an experiment. It does not count as a run of the plan.
     pub(crate) fn add_rerun(&mut self, record: &Record, cell_name: &str) {
+        self.cancelled.add_finished(record);
         let mut acceptance = record.acceptance(self.known(), cell_name);
         let source = match &record.experiment {
             Some(_) => Source::Experiment,
@@ -286,6 +292,12 @@ impl Tally {
         if record.is_retry() {
             self.failed_branches.insert(record.run, record.origin());
         }
+    }
+
+    /// Adds a run that the deadline cancelled. It does not count as a run of the plan.
+    pub(crate) fn add_cancelled(&mut self, record: Record) {
+        self.add_cpu_time(record.cpu_ms);
+        self.cancelled.add(record);
     }
 
     /// Adds a second result of a run that is already counted. Only its new signatures are added.

@@ -27,6 +27,7 @@ pub fn record(run: u64, verdict: Overall, violated: &[&str]) -> Record {
         masked_reason: None,
         work: None,
         cost_ms: None,
+        wall_ms: None,
         omitted: Omitted::new(),
         last_burst: BTreeSet::new(),
         refused: BTreeSet::new(),

@@ -30,7 +30,9 @@ pub fn scenario(folder: &Path, soaks: &[PathBuf], seed: u64) -> Result<PartialSe
     for soak in soaks {
         let plan = Plan::read(&soak.join("plan.json"))?;
         log::read(&soak.join("runs.jsonl"), |line| match line {
-            Line::Run(record) if record.seed == seed && plan.has(&record) => {
+            Line::Run(record) | Line::Cancelled(record)
+                if record.seed == seed && plan.has(&record) =>
+            {
                 let scenario = || record.origin().of(&plan.scenario(record.cell));
                 found.push(is_repeatable(&record).then(scenario));
             }

@@ -105,6 +105,10 @@ pub struct Summary {
     pub harness_failures: u64,
     /// The first harness failure.
     pub harness_failure: Option<Example>,
+    /// A run that the deadline cancelled, if it had cost many times as much as the others, or none
+    /// finished.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cancelled_run: Option<Example>,
     /// Successful operations.
     pub ok: u64,
     /// Successful operations between a run's first effective fault and its last heal; null if no
@@ -469,6 +473,9 @@ impl Summary {
             problem: None,
             harness_failures: tally.counts.harness_failed,
             harness_failure: tally.harness_failures.as_ref().map(|set| names.example(set)),
+            cancelled_run: tally
+                .suspect_cancelled_run()
+                .map(|first| names.example(&RunSet { count: 1, first })),
             groups,
             undecided_groups,
             known_failures: KnownSummary::all(tally, &comparison.absent, now_unix_ms),
@@ -531,7 +538,11 @@ impl Summary {
         let patterns = self.groups.iter().flat_map(|it| &it.patterns).map(|it| &it.first);
         let undecided = self.undecided_groups.iter().map(|it| &it.first);
         let failures = self.groups.iter().map(|it| &it.first);
-        failures.chain(patterns).chain(undecided).chain(&self.harness_failure)
+        failures
+            .chain(patterns)
+            .chain(undecided)
+            .chain(&self.harness_failure)
+            .chain(&self.cancelled_run)
     }
 
     pub fn to_json(&self) -> String {

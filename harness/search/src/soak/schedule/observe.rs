@@ -116,6 +116,7 @@ impl Place {
             is_steered: false,
             work: None,
             cost_ms: None,
+            wall_ms: None,
             omitted,
             last_burst: Default::default(),
             refused: BTreeSet::new(),

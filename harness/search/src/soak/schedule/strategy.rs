@@ -290,8 +290,7 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
             {
                 judge::interrupt();
             }
-        } else if self.setup.is_over() || self.setup.deadline.is_some_and(|at| Instant::now() >= at)
-        {
+        } else if self.setup.is_over() || self.is_past_deadline() {
             self.cancel();
         } else if self.reported.elapsed() >= REPORT_EVERY {
             self.report();
@@ -439,6 +438,10 @@ impl<D> Scheduler<'_, D> {
         omitted
     }
 
+    fn is_past_deadline(&self) -> bool {
+        self.setup.left().is_some_and(|it| it.is_zero())
+    }
+
     fn cancel(&mut self) {
         if self.over_since.is_none() {
             self.over_since = Some(Instant::now());
@@ -510,7 +513,9 @@ impl<D> Scheduler<'_, D> {
         self.reruns = self.store.tally().pending_reruns(today());
     }
 
-    fn record(&mut self, Ran { mut record, origin, repeated, lesson, compared, .. }: Ran) {
+    fn record(&mut self, Ran { mut record, origin, repeated, lesson, compared, took, .. }: Ran) {
+        let overtime = self.over_since.map_or(Duration::ZERO, |it| it.elapsed());
+        record.wall_ms = Some(took.saturating_sub(overtime).as_millis() as u64);
         let (run, limits) = (record.run, self.store.plan().limits);
         let problem = storage_problem(repeated.as_ref(), self.store.folder());
         if repeated.as_ref().is_some_and(|it| it.runs.is_empty()) {
@@ -533,7 +538,15 @@ impl<D> Scheduler<'_, D> {
             Overall::Unknown | Overall::HarnessFailure => self.setup.is_over() || problem.is_some(),
         };
 
-        if !is_discarded {
+        if is_discarded && self.is_past_deadline() && problem.is_none() {
+            let is_plain = origin == Origin::fresh(record.seed);
+            let (origin, cpu_ms) = ((!is_plain).then_some(origin), Some(self.take_cpu_ms()));
+            if let Err(error) =
+                self.store.add_cancelled(Record { origin, cpu_ms, ..record.clone() })
+            {
+                self.stop(exit_code::HARNESS_FAILURE, storage::explain(&error));
+            }
+        } else if !is_discarded {
             record.cpu_ms = Some(self.take_cpu_ms());
             let plan = self.store.plan();
             let lacks_faults = record.faults.iter().flatten().all(|(_, it)| it.effective == 0);

@@ -40,6 +40,8 @@ pub enum Line {
     /// A failed run, repeated on another version of the system, a retry of an earlier soak's, or an
     /// experiment.
     Rerun(Record),
+    /// A run that the deadline cancelled. A resumed soak makes it again.
+    Cancelled(Record),
     /// Checks that appeared in a cell's runs for the first time.
     Checks { cell: usize, checks: Vec<String> },
     /// The protocol properties that no run of a cell has checked. Logged whenever the set shrinks.
@@ -98,6 +100,9 @@ pub struct Record {
     /// The CPU time of a traced run's processes and of their tracer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cost_ms: Option<u64>,
+    /// Its wall-clock time, up to the soak's deadline.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wall_ms: Option<u64>,
     /// The faults and templates that it omitted, by the frequent failure that needs each.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub omitted: Omitted,
