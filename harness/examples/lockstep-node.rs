@@ -12,6 +12,8 @@
 //! | `deaf` | ignores `halt` |
 //! | `silent:K` | never answers step K |
 //! | `floods:K` | writes endless output in step K |
+//! | `resends:K` | sends small messages for ever in step K |
+//! | `echoes` | answers each `beat_ok` with two further heartbeats |
 //! | `babbles:K` | writes a line after the idle of step K |
 //! | `past:K` | asks, in step K, to be woken at the time of that step |
 //! | `rushes` | asks in each step to be woken a nanosecond later |
@@ -140,6 +142,10 @@ impl Node {
             self.send_raw(&own, "n1", json!({ "type": "beat_ok", "payload": "x".repeat(1 << 20) }));
             self.flush();
         }
+        while self.is("resends") {
+            self.send_raw(&own, "n1", json!({ "type": "beat_ok" }));
+            self.flush();
+        }
 
         if self.is("garbles") {
             self.answer.extend_from_slice(b"{\"src\":\n");
@@ -248,6 +254,9 @@ impl Node {
             "beat" => {
                 let payload = envelope.body["payload"].clone();
                 self.send(&envelope.src, json!({ "type": "beat_ok", "payload": payload }));
+            }
+            "beat_ok" if self.mode == "echoes" => {
+                (0..2).for_each(|_| self.send(&envelope.src, json!({ "type": "beat" })));
             }
             "beat_ok" => {}
             _ => {

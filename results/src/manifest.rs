@@ -126,6 +126,9 @@ pub struct SystemModel {
     /// The operations that may wait for ever by design, each by its `f` in the history.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub blocking: Vec<String>,
+    /// The factor by which the budget of messages and wake-ups of a lockstep run is raised.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub work_budget: Option<std::num::NonZeroU32>,
 }
 
 fn yes() -> bool {
@@ -565,6 +568,7 @@ pub(crate) mod tests {
             notices_damage: true,
             tolerates: minority(),
             needs_majority: false,
+            work_budget: None,
             blocking: Vec::new(),
         };
         let id = "20261122T142501.123Z-9f3a2c41";

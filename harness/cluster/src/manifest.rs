@@ -13,6 +13,7 @@ mod rejections;
 mod service;
 mod start;
 mod states;
+mod storm;
 mod unmet;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,6 +42,7 @@ pub use start::{OMITTED, Start, suggests_secret};
 pub use states::{
     ActionResults, DifferingField, Divergence, FinalState, StateResults, Unrestored, record_attempt,
 };
+pub use storm::{Flow, Storm, Traffic};
 pub use unmet::Unmet;
 
 /// The error in the history for a command that was killed so that an `eventually_` command
@@ -211,6 +213,9 @@ pub struct Internal {
     pub quorum: Option<Quorum>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unfinished_step: Option<UnfinishedStep>,
+    /// Present if the run was stopped because it exceeded its work budget.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storm: Option<Storm>,
     /// For a scenario with the key `case`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub case: Option<CaseResult>,

@@ -92,7 +92,6 @@ fn each_breach_of_the_step_protocol_is_named_and_ends_the_run() {
         ("forges:30", "sent a message as n9"),
         ("strays:30", "sent a message to n77"),
         ("unasked:30", "a request that it did not have"),
-        ("rushes", "it lets no time pass"),
     ] {
         let done = run(&scene, mode, "--seed 1 --faults none").expect(UNKNOWN);
         let verdict = done.json();
@@ -103,6 +102,23 @@ fn each_breach_of_the_step_protocol_is_named_and_ends_the_run() {
         assert_eq!(check(&verdict, "completed")["verdict"], "unknown", "{mode}: {done}");
         let manifest = read_json(&scene.runs("out").last().unwrap().join("run.json"));
         assert_eq!(manifest["outcome"]["state"], "contract-broken", "{mode}");
+    }
+    scene.wait_nothing_left();
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_storm_violates_liveness_and_not_the_contract() {
+    let scene = Scene::new("lockstep-storms");
+    for (mode, signature) in [
+        ("echoes", "liveness: message-storm (beat)"),
+        ("resends:30", "liveness: message-storm (beat_ok)"),
+        ("rushes", "liveness: timer-storm"),
+    ] {
+        let done = run(&scene, mode, "--seed 1 --faults none").expect(VIOLATION);
+        let verdict = done.json();
+        assert_eq!(verdict["stats"]["signatures"], serde_json::json!([signature]), "{done}");
+        assert_eq!(check(&verdict, "node-contract")["verdict"], "valid", "{done}");
     }
     scene.wait_nothing_left();
 }

@@ -96,6 +96,7 @@ mod state_lines;
 mod stdio;
 mod stores;
 mod stories;
+mod storms;
 mod strangers;
 mod system_files;
 mod test_commands;

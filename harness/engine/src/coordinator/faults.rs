@@ -256,6 +256,10 @@ impl Faults {
         self.active.values().map(describe).collect()
     }
 
+    pub fn is_any_active(&self) -> bool {
+        !self.active.is_empty()
+    }
+
     pub fn next_wakeup(&self) -> Option<Nanos> {
         let heal = self.active.values().map(|fault| fault.until).min();
         let flap = self.active.values().filter_map(|fault| Some(fault.flap?.until)).min();

@@ -248,6 +248,10 @@ impl Coordinator {
         matches!(self.phase, Phase::Running { .. })
     }
 
+    pub(crate) fn has_active_fault(&self) -> bool {
+        self.faults.is_any_active()
+    }
+
     /// Whether all faults are healed and the nodes are not yet being stopped.
     pub fn is_healed(&self) -> bool {
         matches!(

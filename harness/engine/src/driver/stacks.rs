@@ -9,7 +9,7 @@ use tracer::hang::{Frame, Obstacle, Task};
 
 /// The groups that are kept of each node, and the frames of each group.
 const STACKS_MAX: usize = 12;
-const FRAMES_MAX: usize = 12;
+pub(super) const FRAMES_MAX: usize = 12;
 
 /// Keeps the tasks that an earlier sample found in the same place.
 pub(super) fn keep_stuck(tasks: &mut Vec<Task>, earlier: &mut [Task]) {

@@ -106,6 +106,11 @@ pub fn unclear_outputs(manifest: &Manifest, is_calm: bool) -> Option<String> {
 
 /// `completed`: the run went through all its phases.
 pub fn completed(manifest: &Manifest) -> Check {
+    if manifest.internal.storm.is_some() {
+        let reason = "the run was stopped at a storm: only its beginning was judged";
+        return Check::new("completed", CheckVerdict::Unknown, reason);
+    }
+
     let mut check = extent(manifest);
     if let Some(why) = &manifest.internal.obstacle {
         check.reason += &format!("; the cluster had not served yet: {why}");

@@ -63,6 +63,9 @@ pub fn judge(records: &Records<'_>) -> Tested {
         let reason = format!("the system does not support the workload: {}", never_succeeded(kind));
         liveness = Check::new(liveness::LIVENESS, CheckVerdict::Unknown, reason).into();
     }
+    if let Some(storm) = &manifest.internal.storm {
+        liveness.otherwise = super::progress::storm::check(storm);
+    }
 
     let vacuity = match records.history {
         None => None,

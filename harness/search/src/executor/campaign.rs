@@ -14,8 +14,8 @@ use crate::executor::launcher::{Failure, Unwatched, caught};
 use crate::executor::{self, Strategy};
 use crate::run::{Prepared, Repeated, RunResult, storage_problem};
 
-/// After this long without a result, a note lists the pending seeds. This exposes a run that is
-/// stuck in a message storm, where virtual time does not advance.
+/// After this long without a result, a note lists the pending seeds. This exposes a run whose
+/// virtual time hardly advances.
 const SILENCE: Duration = Duration::from_secs(30);
 
 /// With `until_violation`, the time that earlier seeds get to finish once a seed has failed.

@@ -1,7 +1,7 @@
 //! The wall-clock limit of a run.
 //!
 //! Each phase has a timeout, but in lockstep it is in virtual time, which does not advance during a
-//! message storm. This limit always expires. The run is then interrupted as by SIGINT, and judged.
+//! long computation. This limit always expires. The run is then interrupted as by SIGINT, and judged.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 use cluster::host::crash_log;
-use cluster::manifest::BreachKind;
+use cluster::manifest::{BreachKind, Traffic};
 use results::CheckVerdict::{Unknown, Valid, Violation};
 use results::FaultEvent;
 use results::manifest::{RunOutcome, UnexpectedExit};
@@ -37,6 +37,13 @@ fn rule_of(kind: BreachKind) -> Rule {
 pub fn breaches(run: &Run, found: &mut Findings) {
     for (breach, kind) in run.manifest.breaches.iter().zip(&run.manifest.internal.breach_kinds) {
         found.fail(rule_of(*kind), &breach.what);
+    }
+
+    if let Some(storm) = &run.manifest.internal.storm
+        && let Some(why) = run.reason_if("liveness", Violation)
+    {
+        let is_of_timers = storm.flows.iter().all(|it| it.traffic == Traffic::WakeUps);
+        found.fail(if is_of_timers { Rule::Wakes } else { Rule::Recovers }, why);
     }
 }
 

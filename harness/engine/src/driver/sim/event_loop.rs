@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use cluster::host::guardian::NodeSignal;
 use cluster::host::supervisor;
+use cluster::manifest::Storm;
 use cluster::net::{FaultCounters, FaultId, LinkTable, TableError};
 use protocol::NodeId;
 use protocol::any::AnyRequest;
@@ -28,7 +29,7 @@ use crate::coordinator::event::{
 };
 use crate::driver::Watcher;
 
-/// The wait for a silent node raises the limit on syscalls by this factor.
+/// The wait for a silent node, or for the proof of a storm, raises the limit on syscalls by this factor.
 const HANG_FACTOR: u64 = 8;
 
 /// Executes nodes in virtual time. Undocumented methods implement the [`Action`] of their name.
@@ -70,6 +71,9 @@ pub(super) trait Driver {
 
     fn sample_stacks(&mut self) {}
     fn dump_threads(&mut self) {}
+
+    /// Adds the stacks of a storm's senders. The run may go on until they send again.
+    fn sample_senders(&mut self, _: &mut Storm) {}
 
     /// The TCP addresses on which a node listens.
     fn listeners(&self, _: usize) -> BTreeSet<SocketAddr> {
@@ -170,14 +174,16 @@ pub(super) trait Driver {
             if let Some(debugger) = watcher.debugger() {
                 self.offer(debugger);
             }
+            self.enforce_budget();
 
             let sim = self.sim();
             // A cluster that is stuck needs time to be found so.
             let factor = if sim.coordinator.is_healed() { 2 } else { 1 };
             let is_over = |limit: &mut u64| {
                 let used = sim.stats.syscalls / factor;
-                used > *limit
-                    && (used / HANG_FACTOR > *limit || !sim.coordinator.awaits_silent_node())
+                let awaits_finding =
+                    || sim.coordinator.awaits_silent_node() || sim.budget.suspects_storm();
+                used > *limit && (used / HANG_FACTOR > *limit || !awaits_finding())
             };
             let is_spent = sim.syscalls_max.take_if(is_over).is_some();
             if sim.turns != before
@@ -192,11 +198,26 @@ pub(super) trait Driver {
             }
         }
 
-        let Sim { stats, now, .. } = self.sim();
+        let Sim { stats, now, budget, .. } = self.sim();
+        budget.log_use();
         stats.real = began.elapsed();
         stats.cpu = thread_cpu().saturating_sub(cpu_before);
         stats.virtual_ns = *now;
         tracing::debug!(driver_cpu_ms = stats.cpu.as_millis());
+    }
+
+    /// Ends the run if it has exceeded its work budget.
+    fn enforce_budget(&mut self) {
+        let Sim { budget, coordinator, now, ending, .. } = self.sim();
+        if coordinator.is_stopping() || ending.is_some() {
+            return;
+        }
+        budget.advance(*now, coordinator.has_active_fault());
+        let Some(mut storm) = budget.storm() else { return };
+
+        self.sample_senders(&mut storm);
+        self.sim().records.write(|recorder| recorder.update(|it| it.internal.storm = Some(storm)));
+        self.dispatch(Event::Interrupted);
     }
 
     /// Hands the run to the debugger once it is frozen, and then ends it.
@@ -337,7 +358,10 @@ pub(super) trait Driver {
                 return Some(Event::Counted { fault, counters: self.counters(fault) });
             }
 
-            Action::Invoke(invoke) => sim.records.invoke(sim.now, &invoke),
+            Action::Invoke(invoke) => {
+                sim.budget.add_requests(1);
+                sim.records.invoke(sim.now, &invoke);
+            }
             Action::Complete(complete) => sim.records.complete(sim.now, &complete),
             // A late completion is not part of the digest: the messages already determine it.
             Action::CompleteLate(late) => sim.records.write(|it| it.complete_late(sim.now, &late)),

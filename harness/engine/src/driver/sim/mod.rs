@@ -6,6 +6,7 @@
 //! Both implement `event_loop::Driver` over the shared `state::Sim`, which holds the coordinator,
 //! the clock, the timer queue and the records. A driver supplies only how nodes execute.
 
+mod budget;
 mod damage;
 mod event_loop;
 mod excuses;

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use cluster::host::guardian::ExitStatus;
 use cluster::host::scratch::Scratch;
+use cluster::manifest::Traffic;
 use cluster::nemesis::{Damage, DamageKind};
 use cluster::net::{Decision, Delivery, FaultId, MessageRecord};
 use cluster::observe::Observer;
@@ -24,6 +25,7 @@ use results::scenario::{Draws, Fork};
 use results::suppressed_output::SuppressedOutput;
 use tokio::sync::mpsc;
 
+use super::budget::Budget;
 use super::damage::{self, Undo};
 use super::freeze::{Frozen, Stopped};
 use super::limits;
@@ -136,6 +138,7 @@ pub(super) struct Sim<T> {
     pub is_ending: bool,
     pub ending: Option<Ending>,
     pub stats: Stats,
+    pub budget: Budget,
     /// Completed turns: the deterministic position of an interrupt.
     pub turns: u64,
     /// Turns after which a replay is interrupted.
@@ -172,13 +175,14 @@ impl<T> Sim<T> {
     ) -> Result<Self, DriveError> {
         let scratch = Scratch::new_unless(scratch_name, storage::is_nearly_full);
         let scratch = scratch.map_err(DriveError::Scratch)?;
-        let Launcher { observe, run_dir, nodes, .. } = &setup.launcher;
+        let Launcher { observe, run_dir, nodes, system, .. } = &setup.launcher;
         let mut timers = TimerQueue::new();
         for fork in setup.forks {
             timers.insert(nanos(fork.at.0), Timer::Fork(fork));
         }
         Ok(Sim {
             observer: observe.as_ref().map(|it| Observer::start(it, run_dir, nodes)).transpose()?,
+            budget: Budget::new(nodes, system.model.work_budget),
             coordinator: Coordinator::new(setup.plan),
             launcher: Launcher { scratch: Some(scratch.path().to_owned()), ..setup.launcher },
             records: Records::new(setup.recorder),
@@ -336,8 +340,9 @@ impl<T> Sim<T> {
         self.log(MessageRecord { kind, bytes, ..record });
     }
 
-    /// Appends to the message log.
+    /// Appends to the message log, and charges the message to the budget.
     pub fn log(&mut self, record: MessageRecord) {
+        self.budget.send(&record.src, &record.dest, 1, || Traffic::of_kind(record.kind.as_deref()));
         self.message_batch.push(record);
         if self.message_batch.len() >= limits::MESSAGE_BATCH {
             self.flush_messages();

@@ -11,6 +11,7 @@ pub mod liveness;
 pub mod replicas;
 mod shortfall;
 pub mod stacks;
+pub mod storm;
 mod symptom;
 pub mod wait;
 

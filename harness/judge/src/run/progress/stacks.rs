@@ -241,23 +241,27 @@ fn describe(stack: &Stack, frames_max: usize) -> String {
         Obstacle::Send => "waiting to send on a channel",
     };
 
-    let place = |frame: &Frame| match frame.file.rsplit('/').next().unwrap_or_default() {
-        "" => short_name(frame),
-        file => format!("{} ({}:{})", short_name(frame), results::shown(file.as_ref()), frame.line),
-    };
-    let places = Vec::from_iter(stack.frames.iter().take(frames_max).map(place)).join(", from ");
+    let places = Vec::from_iter(stack.frames.iter().take(frames_max).map(located)).join(", from ");
     let places = if places.is_empty() { "code without the server's symbols" } else { &places };
     // A dump does not show where a thread took a `java.util.concurrent` lock.
     let held = match &stack.holder {
         None => String::new(),
         Some(it) if Some(it) == stack.frames.first() => format!(", while holding a lock {AWAITED}"),
-        Some(it) => format!(", while holding a lock from {} {AWAITED}", place(it)),
+        Some(it) => format!(", while holding a lock from {} {AWAITED}", located(it)),
     };
     format!("{} has {tasks} {state} in {places}{held}", stack.node)
 }
 
+/// A function, with its file and line if they are known.
+pub(super) fn located(frame: &Frame) -> String {
+    match frame.file.rsplit('/').next().unwrap_or_default() {
+        "" => short_name(frame),
+        file => format!("{} ({}:{})", short_name(frame), results::shown(file.as_ref()), frame.line),
+    }
+}
+
 /// A name without Go's import path and pointer receiver. In a signature, `*` would be a wildcard.
-fn short_name(frame: &Frame) -> String {
+pub(super) fn short_name(frame: &Frame) -> String {
     let name = frame.function.rsplit('/').next().unwrap_or_default();
     truncate(&name.replace(|it| "(*)".contains(it) || results::is_control(it), ""), FUNCTION_CHARS)
 }

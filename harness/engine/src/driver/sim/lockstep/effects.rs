@@ -9,6 +9,7 @@ use std::cmp::Reverse;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use cluster::manifest::Traffic;
 use cluster::net::{Arrival, Decision, Endpoint};
 use protocol::launch::Disk;
 use protocol::lockstep::{Breach, quoted};
@@ -20,7 +21,7 @@ use super::disk_faults::Operation;
 use super::limits;
 use super::machine::{Lockstep, Timer};
 use super::node::{Addressee, Delivery, Message, Step, StepEffect, StepEnd};
-use crate::coordinator::event::{BreachKind, ClientIndex, DiskHit, Event, Nanos, Report};
+use crate::coordinator::event::{ClientIndex, DiskHit, Event, Nanos, Report};
 use crate::driver::record::digest::Part;
 use crate::driver::sim::event_loop::Driver;
 use crate::driver::sim::health::Poll;
@@ -47,6 +48,13 @@ impl Lockstep {
                 Difference::Steps(why) => self.dispatch(Event::HarnessFailed(why)),
             }
             return;
+        }
+
+        if let StepEnd::Flooded = end {
+            return self.flooded(at, &step);
+        }
+        if step.number > 0 && step.delivered.is_empty() {
+            self.sim.budget.wake(at);
         }
 
         // An effect of the step may heal the fault, which must still explain the node's exit.
@@ -88,20 +96,19 @@ impl Lockstep {
             pipe.forget();
         }
 
-        if self.nodes[at].is_livelocked(step.at) {
-            self.report_breach(
-                at,
-                BreachKind::Wake,
-                &format!(
-                    "it lets no time pass: {} steps within {} ns",
-                    limits::LIVELOCK_STEPS,
-                    limits::LIVELOCK_WINDOW
-                ),
-            );
-            return;
-        }
-
         self.end_step(at, &step, end);
+    }
+
+    /// Charges the messages of a step that ends the run, and does not route them.
+    fn flooded(&mut self, at: usize, step: &Step) {
+        for effect in &step.effects {
+            let StepEffect::Message { to, kind, .. } = effect else { continue };
+            let to = match to {
+                Addressee::Endpoint(to) => self.router.name(*to),
+                Addressee::Harness => &self.names.harness,
+            };
+            self.sim.budget.draw(&self.nodes[at].id, to, 1, Traffic::of_kind(Some(kind)));
+        }
     }
 
     fn report_disk_hits(&mut self, at: usize, step: &Step) {
@@ -185,7 +192,7 @@ impl Lockstep {
                 self.sim.post(soon, failed);
             }
             StepEnd::Broke(breach) => self.broke(at, &breach),
-            StepEnd::NoProcess => {}
+            StepEnd::NoProcess | StepEnd::Flooded => {}
         }
     }
 

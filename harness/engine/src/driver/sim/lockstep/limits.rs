@@ -22,11 +22,9 @@ pub const EXIT: Duration = Duration::from_secs(5);
 /// Wall-clock timeout from SIGKILL to exit.
 pub const KILLED: Duration = Duration::from_secs(30);
 
-/// A node that takes more steps than this within [`LIVELOCK_WINDOW`] is livelocked.
-pub const LIVELOCK_STEPS: u32 = 20_000;
-
-/// See [`LIVELOCK_STEPS`]; in virtual time.
-pub const LIVELOCK_WINDOW: Nanos = 1_000_000;
+/// [`STEP_TIMEOUT`] begins again after this many messages of a step. The work budget decides on a
+/// step that keeps sending, whatever the speed of the host.
+pub const MESSAGES_PER_TIMEOUT: u64 = 1_000;
 
 /// Interval of health checks, in virtual time.
 pub const HEALTH_INTERVAL: Nanos = 100_000_000;

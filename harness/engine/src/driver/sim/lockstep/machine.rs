@@ -283,7 +283,7 @@ impl Lockstep {
     fn begin_step(&mut self, node: usize, at: Nanos) {
         self.follow_step(node, at);
         let question = self.question(node, at);
-        self.nodes[node].step(at, question.as_deref());
+        self.nodes[node].step(at, question.as_deref(), &self.sim.budget);
         if self.nodes[node].hung_up
             && let Some(step) = &self.nodes[node].in_flight
             && step.end.is_none()

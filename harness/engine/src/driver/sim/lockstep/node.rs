@@ -26,6 +26,7 @@ use super::limits;
 use super::pipe::{Filled, Pipe};
 use crate::coordinator::event::{ClientIndex, HaltPoint, Nanos};
 use crate::driver::health_check::HealthCheck;
+use crate::driver::sim::budget::Budget;
 use crate::driver::sim::health::HealthPoller;
 
 /// A message in flight.
@@ -101,8 +102,6 @@ pub(super) struct Node {
     /// A pending kill.
     pub(super) crash_point: Option<CrashPoint>,
     pub(super) in_flight: Option<Step>,
-    /// The start of the livelock window, and the number of steps in it.
-    pub(super) livelock_window: (Nanos, u32),
     /// A protocol violation between steps.
     pub(super) stray: Option<Breach>,
     /// EOF was seen between steps.
@@ -148,15 +147,37 @@ pub(super) struct Step {
     pub(super) is_last: bool,
     /// The step reported to the node that a sync is done.
     pub(super) has_synced: bool,
+    /// The start of its timeout.
     pub(super) sent: Instant,
     pub(super) answer: Answer,
     pub(super) effects: Vec<StepEffect>,
+    /// The messages among the effects.
+    messages: u64,
+    /// The work budget at its start: see [`Step::is_flood`].
+    messages_max: u64,
+    reserve: u64,
     pub(super) delivered: Vec<Rc<Message>>,
     /// Its outcome, once complete.
     pub(super) end: Option<StepEnd>,
 }
 
 impl Step {
+    fn add(&mut self, effect: StepEffect) {
+        if matches!(effect, StepEffect::Message { .. }) {
+            self.messages += 1;
+            if self.messages.is_multiple_of(limits::MESSAGES_PER_TIMEOUT) {
+                self.sent = Instant::now();
+            }
+        }
+        self.effects.push(effect);
+    }
+
+    /// Whether the first `bytes` of its answer exceed the work budget. An answer that is too long
+    /// to be read any further has no allowance.
+    fn is_flood(&self, bytes: usize) -> bool {
+        self.messages > if bytes > ANSWER_BYTES_MAX { self.reserve } else { self.messages_max }
+    }
+
     /// Summarises the deliveries, for the message about a timeout.
     pub(super) fn carried(&self) -> String {
         let mut kinds: BTreeMap<&str, usize> = BTreeMap::new();
@@ -185,6 +206,8 @@ pub(super) enum StepEnd {
     Exited(Exited),
     /// The process failed to start.
     StartFailed(String),
+    /// The node sent more messages than the work budget allows. The rest of its answer is not read.
+    Flooded,
     /// The node violated the protocol.
     Broke(Breach),
 }
@@ -267,7 +290,6 @@ impl Node {
             reported: BTreeSet::new(),
             crash_point: None,
             in_flight: None,
-            livelock_window: (0, 0),
             stray: None,
             hung_up: false,
             has_sent: false,
@@ -306,16 +328,6 @@ impl Node {
         self.init = None;
         self.crash_point = None;
         self.health.pending = None;
-    }
-
-    /// Counts a step, and returns whether the livelock window has too many.
-    pub(super) fn is_livelocked(&mut self, at: Nanos) -> bool {
-        let (since, steps) = &mut self.livelock_window;
-        if at.saturating_sub(*since) > limits::LIVELOCK_WINDOW {
-            (*since, *steps) = (at, 0);
-        }
-        *steps += 1;
-        *steps > limits::LIVELOCK_STEPS
     }
 
     /// The time of the next step, unless one is in flight.
@@ -376,7 +388,7 @@ impl Node {
     }
 
     /// Sends the step for this time; `question` is a piggybacked health check.
-    pub(super) fn step(&mut self, at: Nanos, question: Option<&[u8]>) {
+    pub(super) fn step(&mut self, at: Nanos, question: Option<&[u8]>, budget: &Budget) {
         let is_woken = self.wake.is_some_and(|wake| wake <= at);
         let own_now = if self.pipe.is_some() { self.clock.observe(at) } else { 0 };
         let halt_after = self.crash_point.and_then(|crash_point| crash_point.halt_after());
@@ -388,6 +400,9 @@ impl Node {
             sent: Instant::now(),
             answer: Answer::to(self.next_step, own_now, halt_after),
             effects: Vec::new(),
+            messages: 0,
+            messages_max: budget.node_messages_max(),
+            reserve: budget.reserve(),
             delivered: Vec::new(),
             end: None,
         };
@@ -461,11 +476,15 @@ impl Node {
                 }
                 Ok(AnswerLine::Effect(effect)) => {
                     match note(&self.id, &self.identity, effect, bytes, names) {
-                        Ok(noted) => step.effects.push(noted),
+                        Ok(noted) => step.add(noted),
                         Err(breach) => {
                             step.end = Some(StepEnd::Broke(breach));
                             break;
                         }
+                    }
+                    if step.is_flood(line.end) {
+                        step.end = Some(StepEnd::Flooded);
+                        break;
                     }
                     if step.answer.is_halted() {
                         step.end = Some(StepEnd::Halted);
@@ -481,7 +500,7 @@ impl Node {
 
         match &step.end {
             None if pipe.is_overlong() => step.end = Some(StepEnd::Broke(Breach::LineTooLong)),
-            None if pipe.bytes().len() > ANSWER_BYTES_MAX => {
+            None if pipe.bytes().len() - pipe.rest().len() > ANSWER_BYTES_MAX => {
                 step.end = Some(StepEnd::Broke(Breach::AnswerTooLong { step: step.number }));
             }
             Some(StepEnd::Idle(_)) if !pipe.rest().is_empty() => {

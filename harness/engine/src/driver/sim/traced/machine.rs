@@ -34,6 +34,7 @@ use super::limits;
 use super::pipes::Stdio;
 use super::segment::{Hosts, Segment, Wire};
 use super::site_requests::SiteRequests;
+use super::storms::Sent;
 use super::tap::{Frame, Tap};
 use super::{outside, power_loss};
 use crate::coordinator::end_of_log;
@@ -301,6 +302,7 @@ impl Traced {
         }
         self.sim.now = self.machine.now().max(before);
 
+        let sent = self.sent(&outputs);
         let mut decoded = self.observe(&outputs).into_iter();
         self.report_disk_hits();
         self.report_commands();
@@ -314,7 +316,7 @@ impl Traced {
         for output in outputs {
             let decoded = decoded.next().flatten();
             match output {
-                Output::Packet(packet) => self.route(packet, decoded),
+                Output::Packet(packet) => self.route(sent[packet.from_host], packet, decoded),
                 Output::Datagram(datagram) => self.route_datagram(datagram),
                 Output::Printed(id, bytes) if self.is_client(id) => self.take_answers(&bytes),
                 Output::Printed(id, bytes) if self.stdio_node(id).is_some() => {
@@ -468,7 +470,7 @@ impl Traced {
     }
 
     /// Passes a packet to the router.
-    fn route(&mut self, packet: Packet, decoded: Option<Decoded>) {
+    fn route(&mut self, sent: Sent, packet: Packet, decoded: Option<Decoded>) {
         let (from, to) = (packet.from_host, packet.to_host);
         let bytes = match &packet.kind {
             PacketKind::Data(bytes) => bytes.len(),
@@ -498,6 +500,7 @@ impl Traced {
             self.dispatch(Event::Breached { node, kind: BreachKind::Framing, what });
             Vec::new()
         });
+        self.charge_packet(&packet, !frames.is_empty(), decoded.as_ref(), sent);
         if bytes > 0 && from.max(to) < self.nodes.len() {
             self.report_send_point(from, bytes);
         }
@@ -538,6 +541,7 @@ impl Traced {
         }
         self.record_payload(from, &datagram.bytes);
         self.report_datagram((from, to));
+        self.charge_datagram(&datagram);
         let (mut arrivals, bytes) = (Vec::new(), datagram.bytes.len());
         let ends = (from as Endpoint, to as Endpoint);
         self.datagrams.send(self.sim.now, ends.0, ends.1, bytes, datagram, &mut arrivals);

@@ -28,6 +28,7 @@ mod site_requests;
 mod sites;
 mod stacks;
 mod stdio;
+mod storms;
 mod supervisors;
 mod tap;
 mod view;
