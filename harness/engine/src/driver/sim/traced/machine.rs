@@ -32,9 +32,8 @@ use tracer::{
 use super::client::{Asked, ClientProgram};
 use super::limits;
 use super::pipes::Stdio;
-use super::segment::{Hosts, Segment, Wire};
+use super::segment::{Hosts, Segment, Sent, Wire};
 use super::site_requests::SiteRequests;
-use super::storms::Sent;
 use super::tap::{Frame, Tap};
 use super::{outside, power_loss};
 use crate::coordinator::end_of_log;

@@ -49,3 +49,10 @@ impl Wire {
         Some(segment)
     }
 }
+
+/// What a host has sent over TCP in one turn.
+#[derive(Clone, Copy)]
+pub(super) struct Sent {
+    pub(super) writes: u64,
+    pub(super) bytes: u64,
+}

@@ -10,6 +10,7 @@ use protocol::NodeId;
 use tracer::{Datagram, Output, Packet, PacketKind};
 
 use super::machine::Traced;
+use super::segment::Sent;
 use crate::coordinator::event::Nanos;
 use crate::driver::sim::event_loop::Driver as _;
 
@@ -20,13 +21,6 @@ const REQUEST_BYTES: u64 = 1_024;
 /// A storm goes on until this many sends are sampled, or for this long.
 const SAMPLES: u64 = 256;
 const SAMPLING_TIME: Nanos = 2_000_000_000;
-
-/// What a host has sent over TCP in one turn.
-#[derive(Clone, Copy, Default)]
-pub(super) struct Sent {
-    writes: u64,
-    bytes: u64,
-}
 
 impl Traced {
     /// By host, the TCP traffic among the outputs of the latest turn.
