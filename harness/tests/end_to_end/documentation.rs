@@ -137,6 +137,11 @@ const EXCUSES: &[(&str, &str)] = &[
         "a_version_keeps_its_value_until_the_state_may_have_been_replaced",
     ),
     ("replicas that differ at the end", "a_lost_quorum_excuses_no_difference_at_the_same_version"),
+    (
+        "a thread that dies of a reset or refused connection",
+        "a_timeout_excuses_only_a_lost_connection",
+    ),
+    ("a thread that dies at the end of a socket's stream", "only_a_socket_may_end_in_any_run"),
     ("a node without a copy of a key", "only_a_node_that_says_so_has_no_replica"),
     (
         "a network fault without an effect",

@@ -50,6 +50,7 @@ const LINES_MAX: usize = 700;
 /// Test files that may sleep: polling helpers such as `wait_until`, and programs that exist to sleep.
 const MAY_SLEEP: &[&str] = &[
     "harness/examples/misbehaving-node.rs",
+    "harness/tests/fixtures/runtimes/server.rs",
     "harness/tests/network.rs",
     "harness/tests/support/mod.rs",
     "node/raft/tests/processes/cluster.rs",

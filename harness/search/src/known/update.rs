@@ -26,7 +26,7 @@ pub enum Amendment {
 pub enum Edit {
     /// Changes the user's entry with this index.
     Amend(usize, Amendment),
-    Add(Suggestion, Vec<Amendment>),
+    Add(Box<Suggestion>, Vec<Amendment>),
 }
 
 /// An entry, both as it is matched and as it is written.
@@ -216,7 +216,7 @@ until = 2999-01-01
 
     fn add(signature: &str, needs: &str) -> Edit {
         Edit::Add(
-            Suggestion { needs: steps(needs), ..Suggestion::by_symptom(&signature.into()) },
+            Suggestion { needs: steps(needs), ..Suggestion::by_symptom(&signature.into()) }.into(),
             Vec::new(),
         )
     }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use nix::libc::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV, SIGSYS, SIGTRAP};
 
+use super::kind::is_undefined;
 use super::memory_fault::{is_memory_fault, signal_of};
-use super::uncaught::is_undefined;
 use super::{
     NODE_JS, PANIC_PREFIXES, catcher, ends_traceback, identity, is_exception, is_frame,
     locate_crash, panic_at,

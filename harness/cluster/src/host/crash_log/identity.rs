@@ -9,8 +9,8 @@ use std::borrow::Cow;
 use std::ops::Range;
 
 use super::java::Trace;
+use super::kind::is_undefined;
 use super::place::{self, Place};
-use super::uncaught::is_undefined;
 use super::{
     CONTRACT, FATAL, GAP, SIGNALS, TRACE_LINES, ends_traceback, is_exception, is_frame,
     locate_crash, node_js_error, panic_at, python, with_root_cause,

@@ -1,6 +1,7 @@
 //! Classifies an error by its message. Each excuse applies only to its own kind.
 
 use super::memory_fault::names_fault;
+use crate::host::ansi::without_colours;
 
 /// The ends of the names of error types, and lower-case parts of messages.
 struct Words {
@@ -131,6 +132,24 @@ impl ErrorKind {
 
     pub fn may_follow_shutdown(self) -> bool {
         !self.is_defect() && self != ErrorKind::Other
+    }
+}
+
+/// UndefinedBehaviorSanitizer prints `FILE:LINE:COLUMN: runtime error: …`. Go's logger puts no column
+/// before a panic that was recovered.
+pub(super) fn is_undefined(line: &str) -> bool {
+    if !line.contains("runtime error: ") {
+        return false;
+    }
+    let line = without_colours(line);
+    let Some((before, _)) = line.split_once(": runtime error: ") else { return false };
+
+    let is_number = |text: &str| text.parse::<u32>().is_ok();
+    match Vec::from_iter(before.rsplitn(3, ':'))[..] {
+        [column, line, file] => {
+            is_number(column) && is_number(line) && file.ends_with(char::is_alphabetic)
+        }
+        _ => before.ends_with("<unknown>"),
     }
 }
 

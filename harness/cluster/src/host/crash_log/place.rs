@@ -43,7 +43,7 @@ pub(super) fn find(lines: &[String], at: usize) -> Option<(usize, Place)> {
     if let Some((_, location)) = message.split_once("panicked at ") {
         let location = location.trim_end_matches(':');
         of_rust(location, &after).or_else(|| Some((at, line_of(location)?)))
-    } else if super::uncaught::is_undefined(message) {
+    } else if super::kind::is_undefined(message) {
         Some((at, line_of(message.split_once(": runtime error: ")?.0)?))
     } else if ANYWHERE.iter().any(|it| message.contains(it)) {
         None

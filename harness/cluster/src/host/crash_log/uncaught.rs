@@ -5,6 +5,7 @@
 //! who [caught](catcher) it.
 
 use super::catcher::{self, Catcher};
+use super::kind::is_undefined;
 use super::python::{self, TRACEBACK};
 use super::{ErrorKind, PANIC_PREFIXES, Race, identify_first, identity, is_frame, java};
 use crate::host::ansi::without_colours;
@@ -211,24 +212,6 @@ fn is_python_header(line: &str) -> bool {
 
 fn is_go_panic(line: &str) -> bool {
     line.starts_with("panic: ") || line.starts_with("fatal error: ")
-}
-
-/// UndefinedBehaviorSanitizer prints `FILE:LINE:COLUMN: runtime error: …`. Go's logger puts no column
-/// before a panic that was recovered.
-pub(super) fn is_undefined(line: &str) -> bool {
-    if !line.contains("runtime error: ") {
-        return false;
-    }
-    let line = without_colours(line);
-    let Some((before, _)) = line.split_once(": runtime error: ") else { return false };
-
-    let is_number = |text: &str| text.parse::<u32>().is_ok();
-    match Vec::from_iter(before.rsplitn(3, ':'))[..] {
-        [column, line, file] => {
-            is_number(column) && is_number(line) && file.ends_with(char::is_alphabetic)
-        }
-        _ => before.ends_with("<unknown>"),
-    }
 }
 
 #[cfg(test)]

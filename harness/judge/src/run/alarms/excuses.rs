@@ -182,6 +182,13 @@ mod tests {
     }
 
     #[test]
+    fn only_a_socket_may_end_in_any_run() {
+        let of_file = died_of("java.io.EOFException");
+        let of_socket = of_file.replace("a.Log.", "a.SocketReader.");
+        assert_eq!([of_socket, of_file].map(|it| verdict(&it, |_| ())), [Valid, Violation]);
+    }
+
+    #[test]
     fn a_disk_error_excuses_no_memory_fault() {
         let after_error = |exception: &str| {
             let output = SuppressedOutput::new("n1".into(), 0, 0, [0; 2]);

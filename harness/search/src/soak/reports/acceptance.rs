@@ -237,7 +237,10 @@ pub fn edits(
     }));
 
     if !key.is_known {
-        return suggestions.iter().map(|it| Edit::Add(it.clone(), amendments.clone())).collect();
+        return suggestions
+            .iter()
+            .map(|it| Edit::Add(it.clone().into(), amendments.clone()))
+            .collect();
     }
 
     let mut edits = Vec::new();
@@ -245,7 +248,7 @@ pub fn edits(
         let entry = &tally.known().failure[at];
         let is_of_system = entry.until.is_none();
         if objections.contains(&Objection::OtherLine) || is_of_system && !objections.is_empty() {
-            edits.push(Edit::Add(renewal(&key.signature, entry), amendments.clone()));
+            edits.push(Edit::Add(renewal(&key.signature, entry).into(), amendments.clone()));
         } else {
             let renewal = entry.is_expired(today).then_some(&Amendment::Renewal);
             edits.extend(amendments.iter().chain(renewal).map(|it| Edit::Amend(at, *it)));
@@ -259,7 +262,7 @@ pub(crate) fn edits_for_suspicions(tally: &Tally, today: Day) -> impl Iterator<I
     tally.suspect_runs.unaccepted(tally.known(), today).map(|(signature, expired, _)| match expired
     {
         Some(entry) => Edit::Amend(entry, Amendment::Renewal),
-        None => Edit::Add(Suggestion::by_symptom(signature), Vec::new()),
+        None => Edit::Add(Suggestion::by_symptom(signature).into(), Vec::new()),
     })
 }
 
