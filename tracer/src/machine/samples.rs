@@ -33,6 +33,11 @@ impl Machine {
         }
     }
 
+    /// Also forgets the samples.
+    pub fn stop_sampling_sends(&mut self) {
+        self.kernel.send_samples = Default::default();
+    }
+
     /// The number of sends that were sampled on all hosts.
     pub fn sampled_sends(&self) -> u64 {
         self.kernel.send_samples.count

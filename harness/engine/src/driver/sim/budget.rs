@@ -149,6 +149,17 @@ impl Budget {
         self.drawn += count;
     }
 
+    /// The used part of the reserve.
+    pub fn drawn(&self) -> u64 {
+        self.drawn
+    }
+
+    /// Forgets a burst that has ended.
+    pub fn refill(&mut self) {
+        self.drawn = 0;
+        self.excess.clear();
+    }
+
     pub fn reserve(&self) -> u64 {
         RESERVE * self.factor
     }

@@ -73,7 +73,10 @@ pub(super) trait Driver {
     fn dump_threads(&mut self) {}
 
     /// Adds the stacks of a storm's senders. The run may go on until they send again.
-    fn sample_senders(&mut self, _: &mut Storm) {}
+    /// Returns whether the storm went on meanwhile.
+    fn sample_senders(&mut self, _: &mut Storm) -> bool {
+        true
+    }
 
     /// The TCP addresses on which a node listens.
     fn listeners(&self, _: usize) -> BTreeSet<SocketAddr> {
@@ -215,7 +218,9 @@ pub(super) trait Driver {
         budget.advance(*now, coordinator.has_active_fault());
         let Some(mut storm) = budget.storm() else { return };
 
-        self.sample_senders(&mut storm);
+        if !self.sample_senders(&mut storm) {
+            return self.sim().budget.refill();
+        }
         self.sim().records.write(|recorder| recorder.update(|it| it.internal.storm = Some(storm)));
         self.dispatch(Event::Interrupted);
     }

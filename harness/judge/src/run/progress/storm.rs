@@ -49,7 +49,13 @@ fn refinement(flows: &[Flow]) -> Option<String> {
         _ => None,
     });
     let functions = flows.iter().filter_map(|it| it.stack.first()).map(short_name);
-    kinds.min().or_else(|| Some(format!("in {}", functions.min()?)))
+    // Without any refinement, a known failure would accept every storm.
+    let ports = flows.iter().filter_map(|it| match it.traffic {
+        Traffic::Tcp(Some(port)) | Traffic::Udp(port) => Some(format!("port {port}")),
+        Traffic::WakeUps => None,
+        _ => Some("untyped".to_owned()),
+    });
+    kinds.min().or_else(|| Some(format!("in {}", functions.min()?))).or_else(|| ports.min())
 }
 
 fn describe(Flow { traffic, from, to, excess, stack }: &Flow, frames_max: usize) -> String {
@@ -98,12 +104,14 @@ mod tests {
         let refusal = flow(["n1", "n3"], Traffic::Typed("refusal".into()), Some("answer"));
         let [ping, pong] =
             ["ping", "pong"].map(|it| flow(["n1", "n2"], Traffic::Udp(7_000), Some(it)));
+        let stripped = flow(["n1", "n2"], Traffic::Udp(7_000), None);
         let timer = flow(["n1", "n1"], Traffic::WakeUps, None);
 
         for (flows, signature) in [
             ([&append, &refusal], "liveness: message-storm (append)"),
             ([&refusal, &append], "liveness: message-storm (append)"),
             ([&pong, &ping], "liveness: message-storm (in ping)"),
+            ([&stripped, &stripped], "liveness: message-storm (port 7000)"),
             ([&timer, &timer], "liveness: timer-storm"),
         ] {
             assert_eq!(finding(&flows).signature.to_string(), signature);

@@ -48,8 +48,8 @@ impl Driver for Traced {
         self.record_stacks();
     }
 
-    fn sample_senders(&mut self, storm: &mut cluster::manifest::Storm) {
-        self.add_sender_stacks(storm);
+    fn sample_senders(&mut self, storm: &mut cluster::manifest::Storm) -> bool {
+        self.add_sender_stacks(storm)
     }
 
     fn dump_threads(&mut self) {

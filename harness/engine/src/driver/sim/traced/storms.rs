@@ -83,7 +83,8 @@ impl Traced {
         });
     }
 
-    pub(super) fn add_sender_stacks(&mut self, storm: &mut Storm) {
+    /// Returns `false` if the traffic has ended by itself, and so was a burst.
+    pub(super) fn add_sender_stacks(&mut self, storm: &mut Storm) -> bool {
         let hosts = Vec::from_iter(storm.flows.iter().filter_map(|it| self.sim.index(&it.from)));
         for program in hosts.iter().filter_map(|at| self.nodes[*at].program) {
             self.machine.sample_sends(program, self.stdio.is_some());
@@ -92,18 +93,31 @@ impl Traced {
         // A storm of connection attempts has no writes to sample.
         let has_writes = storm.flows.iter().any(|it| it.traffic != Traffic::Syn);
         let until = self.sim.now + SAMPLING_TIME;
-        while has_writes
-            && self.machine.sampled_sends() < SAMPLES
-            && self.sim.now < until
-            && !self.sim.coordinator.is_stopping()
-            && !self.machine.is_frozen()
-        {
-            self.turn(&|| false);
-        }
+        let goes_on = !has_writes || {
+            self.run_until(until, &|it| it.machine.sampled_sends() >= SAMPLES);
+            let drawn = self.sim.budget.drawn();
+            self.run_until(until, &|it| it.sim.budget.drawn() > drawn)
+        };
 
         for (flow, host) in storm.flows.iter_mut().zip(hosts) {
             flow.stack = self.machine.sender_stack(host);
             flow.stack.truncate(crate::driver::stacks::FRAMES_MAX);
         }
+        self.machine.stop_sampling_sends();
+        goes_on
+    }
+
+    /// Returns whether the condition held by that time, and before the end of the run.
+    fn run_until(&mut self, time: Nanos, is_done: &dyn Fn(&Traced) -> bool) -> bool {
+        while !is_done(self) {
+            if self.sim.now >= time
+                || self.sim.coordinator.is_stopping()
+                || self.machine.is_frozen()
+            {
+                return false;
+            }
+            self.turn(&|| false);
+        }
+        true
     }
 }
