@@ -145,7 +145,7 @@ const MEANINGS: &[Meaning] = &[
     },
     Meaning {
         name: "unexpected-exit",
-        question: "whether a node crashed",
+        question: "whether a node crashed or failed to stop",
         expected: "nodes exit only when a fault stops them",
         violated: "Node crash: a node, or a child process of it, exited although no fault had stopped it.",
         remedy: Remedy::WholeRun,

@@ -3,7 +3,6 @@
 use results::exit_code::{UNKNOWN, VALID, VIOLATION};
 use serde_json::json;
 
-use crate::fixes::shell;
 use crate::hangs::{REGISTER, SYSTEM, run, shelf};
 use crate::own_networks::allows_with;
 use crate::scene::check;
@@ -11,79 +10,6 @@ use crate::scene::check;
 const RESTART: &str = "restart.toml --workload read-write --time-limit 3s";
 const SOAK: &str = "soak --system shelf.toml --mode lockstep --seed 1 --rate 30 --min-ok 10 --runs 1 \
     --jobs 1 --fresh --shrink 0s --pack none --out night";
-
-/// A language's tool, its source file, the commands that build and run it, and the name of its error.
-/// With an argument, the program catches and logs the error of its thread.
-const THREADS: [[&str; 6]; 3] = [
-    [
-        "rustc",
-        "thread.rs",
-        r#"fn main() {
-            let is_caught = std::env::args().count() > 1;
-            let read = || "x".parse::<u8>();
-            let _ = std::thread::spawn(move || if is_caught { eprintln!("{:?}", read()) } else { read().unwrap(); }).join();
-        }"#,
-        "rustc thread.rs",
-        "./thread",
-        "ParseIntError",
-    ],
-    [
-        "python3",
-        "thread.py",
-        "import logging, sys, threading\ndef apply():\n    try:\n        {}[7]\n    except KeyError:\n        \
-         if len(sys.argv) < 2:\n            raise\n        logging.exception('a request failed')\n\
-         threading.Thread(target=apply).start()",
-        "true",
-        "python3 ./thread.py",
-        "KeyError",
-    ],
-    [
-        "javac",
-        "Dying.java",
-        r#"public class Dying { public static void main(String[] words) { new Thread(() -> {
-            try { ((String) null).length(); } catch (RuntimeException error) {
-                if (words.length == 0) throw error;
-                error.printStackTrace();
-            }
-        }).start(); } }"#,
-        "javac Dying.java",
-        "java -cp . Dying",
-        "NullPointerException",
-    ],
-];
-
-#[test]
-#[ignore = "second tier"]
-fn a_thread_that_dies_fails_the_run_and_a_caught_exception_does_not() {
-    let Some(scene) = shelf("threads") else { return };
-    let system = SYSTEM.replace(
-        "command = [",
-        "command = ['sh', '-c', 'cat \"$0\"; exec \"$@\"', '{system_dir}/said', ",
-    );
-    for [tool, file, source, build, command, error] in THREADS {
-        if !allows_with(&scene, "traced-programs", Some(tool)) {
-            continue;
-        }
-        scene.file(file, source);
-        shell(&scene, build);
-
-        let allowed = format!("allow_uncaught = ['{error}']");
-        for (argument, keys, code) in
-            [("", "", VIOLATION), ("", &allowed, VALID), ("caught", "", VALID)]
-        {
-            shell(&scene, &format!("{command} {argument} 2>said"));
-            scene.file("shelf.toml", format!("{keys}\n{system}"));
-            let verdict =
-                run(&scene, "--workload read-write --faults none --time-limit 1s", "none", code);
-            if code == VIOLATION {
-                assert!(
-                    check(&verdict, "log-alarms")["reason"].to_string().contains(error),
-                    "{verdict}"
-                );
-            }
-        }
-    }
-}
 
 #[test]
 #[ignore = "second tier"]

@@ -355,8 +355,8 @@ impl Signature {
 
     /// The source line that identifies a crash, if one does.
     pub fn line(&self) -> Option<u32> {
-        let in_cause = || Some(self.cause.strip_suffix(']')?.rsplit_once(" [line ")?.1);
-        place::line(&self.place).or_else(in_cause)?.parse().ok()
+        let (_, line) = self.cause.strip_suffix(']')?.rsplit_once(" [line ")?;
+        line.parse().ok()
     }
 
     /// Its masked form, if it has a secret. As a pattern, that matches the exact one.

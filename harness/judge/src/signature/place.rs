@@ -58,10 +58,6 @@ pub fn split(cause: &str) -> (&str, &str) {
     parts.filter(|(_, it)| it.starts_with(FUNCTION) || it.starts_with(LINE)).unwrap_or((cause, ""))
 }
 
-pub fn line(place: &str) -> Option<&str> {
-    place.strip_prefix(LINE)
-}
-
 /// Replaces a line or an offset with a wildcard.
 pub fn in_any_build(place: &str) -> String {
     let start = place.trim_end_matches(|it: char| it.is_ascii_digit());

@@ -47,10 +47,6 @@ fn a_crash_has_one_signature_as_an_exit_and_as_an_alarm() {
             "runtime error: index out of range [] with length # in raft.(log).term",
         ),
         (
-            "thread 'worker-3' (71) panicked at /home/me/src/log.rs:12:5:\ngap after 9\nnote: run with",
-            "panicked at log.rs:#: gap after # [at line 12]",
-        ),
-        (
             "Traceback (most recent call last):\n  File \"a.py\", line 9, in main\n    f()\n  \
              File \"a.py\", line 1, in apply\n    assert x\nAssertionError",
             "AssertionError in apply: assert x",

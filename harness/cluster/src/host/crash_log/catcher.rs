@@ -5,6 +5,7 @@
 
 use tracer::jvm::is_own_class;
 
+use super::kind::is_mistake;
 use super::place::{self, GoFrame};
 use super::{ErrorKind, ends_traceback, is_frame, java, python};
 
@@ -15,8 +16,8 @@ const PYTHON_ENDS: [[&str; 2]; 3] = [
     ["/asyncio/events.py", "_run"],
     ["/multiprocessing/process.py", "_bootstrap"],
 ];
-/// An executor logs nothing. It stores the error for its caller.
-const PYTHON_EXECUTOR: &str = "/concurrent/futures/";
+/// The servers of the standard library. Its executors and tasks store an error for their caller instead.
+const PYTHON_SERVERS: [&str; 4] = ["/socketserver.py", "/http/", "/wsgiref/", "/xmlrpc/"];
 /// asyncio's exception handler prints some of these before a traceback, and the interpreter the last
 /// for an error in a finalizer.
 const PYTHON_CONTEXTS: [&str; 7] = [
@@ -65,15 +66,26 @@ fn of_python(record: &str, report: &[String]) -> Catcher {
         return Catcher::Nobody;
     }
 
-    // The server may itself be an installed package, which has then caught its own error.
     let raiser = frames.iter().rfind(|it| !it.is_of_standard_library());
-    let is_library = first.is_of_standard_library() && !first.path.contains(PYTHON_EXECUTOR)
-        || first.library().is_some() && first.library() != raiser.and_then(|it| it.library());
+    let Some(raiser) = raiser.filter(|it| !it.is_of_known_framework()) else {
+        return Catcher::Server;
+    };
     let is_of_runtime =
         record.lines().any(|line| PYTHON_CONTEXTS.iter().any(|it| line.starts_with(it)));
-    match raiser.is_some() && (is_library || is_of_runtime) {
+    let is_standard_server =
+        first.is_of_standard_library() && PYTHON_SERVERS.iter().any(|it| first.path.contains(it));
+    match is_of_runtime || is_standard_server || first.is_of_known_framework() {
         true => Catcher::Framework,
-        false => Catcher::Server,
+        false => by_packages(first.library(), raiser.library()),
+    }
+}
+
+/// Compares the installed packages that caught and that raised an error. The server may be one too.
+fn by_packages(catcher: Option<&str>, raiser: Option<&str>) -> Catcher {
+    match (catcher, raiser) {
+        (Some(_), None) => Catcher::Framework,
+        (Some(catcher), Some(raiser)) if catcher != raiser => Catcher::Unclear,
+        _ => Catcher::Server,
     }
 }
 
@@ -89,10 +101,9 @@ fn of_go(frames: &[GoFrame<'_>]) -> Catcher {
         return Catcher::Server;
     };
 
-    let is_other_module = go_module(recoverer).is_some_and(|it| Some(it) != go_module(raiser));
-    match recoverer.is_of_standard_library() || is_other_module {
+    match recoverer.is_of_standard_library() {
         true => Catcher::Framework,
-        false => Catcher::Server,
+        false => by_packages(go_module(recoverer), go_module(raiser)),
     }
 }
 
@@ -136,29 +147,29 @@ fn of_javascript(frames: &[(usize, &str)]) -> Catcher {
     }
 }
 
-/// Whether the server's own code caught and logged the exception in line `at`, the last before its exit.
-pub(super) fn is_logged_by_server(lines: &[String], at: usize) -> bool {
+/// Whether the error in line `at` was caught and logged, and so has not ended its process.
+pub(super) fn was_logged(lines: &[String], at: usize) -> bool {
+    let record = |at: usize| at.checked_sub(1).map_or("", |it| &lines[it]);
     if !ends_traceback(&lines[..at]) {
-        // The JVM and Node.js add words of their own to an exception that ends the process.
-        let is_of_runtime =
-            lines[at].contains("Exception in thread \"") || super::node_js_error(lines).is_some();
-        let record = at.checked_sub(1).map_or("", |it| &lines[it]);
-        return (super::is_exception(&lines[at]) || java::exception(&lines[at]).is_some())
-            && !is_of_runtime
-            && java::uncaught(record, &lines[at]).is_none();
+        // Each runtime has words of its own for an error that ends the process.
+        let stack = Vec::from_iter(lines.iter().map(String::as_str).enumerate().skip(at));
+        let is_recovered = place::go_frames(&stack)
+            .first()
+            .is_some_and(|it| it.function.starts_with("runtime/debug."));
+        let is_exception = super::is_exception(&lines[at]) || java::exception(&lines[at]).is_some();
+        let is_of_runtime = lines[at].contains("Exception in thread \"")
+            || java::uncaught(record(at), &lines[at]).is_some()
+            || super::node_js_error(lines).is_some();
+        return is_recovered || is_exception && !is_of_runtime;
     }
 
     let frames = python::frames(lines, at);
-    let is_whole = |first: &&python::Frame<'_>| {
-        first.at > 0 && lines[first.at - 1].contains(python::TRACEBACK)
+    let Some(first) = frames.first().filter(|it| record(it.at).contains(python::TRACEBACK)) else {
+        return false;
     };
-    let Some(first) = frames.first().filter(is_whole) else { return false };
-    if !["", "<module>", "_run_module_as_main"].contains(&first.function) {
-        return of_python("", &lines[first.at - 1..]) == Catcher::Server;
-    }
-
     // Only its log record tells a handler at the top level from the interpreter.
-    let record = first.at.checked_sub(2).map_or("", |it| &lines[it]);
-    ["ERROR", "CRITICAL"].iter().any(|it| record.contains(it))
-        && !ErrorKind::of(&lines[at], &[]).is_defect()
+    let is_at_top = ["", "<module>", "_run_module_as_main"].contains(&first.function);
+    let has_record = ["ERROR", "CRITICAL"].iter().any(|it| record(first.at - 1).contains(it));
+    let is_bug = ErrorKind::of(&lines[at]).is_defect() || is_mistake(&lines[at]);
+    !is_at_top || has_record && !is_bug
 }

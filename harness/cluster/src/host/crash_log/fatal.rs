@@ -35,10 +35,12 @@ pub fn has_crashed(status: ExitStatus, log: &[String]) -> bool {
         _ if is_orderly(status) => false,
         ExitStatus::Signal { .. } => true,
         _ if is_fatal => true,
-        _ if locate_crash(log).is_some_and(|it| catcher::is_logged_by_server(log, it[0])) => false,
-        ExitStatus::Code { code } => {
-            is_memory_fault(status, log, false) || is_crash(code, &log.join("\n"), Duration::ZERO)
-        }
+        ExitStatus::Code { code } => match locate_crash(log).map(|it| it[0]) {
+            Some(at) if catcher::was_logged(log, at) => false,
+            // Python's exit handlers may log after its traceback.
+            Some(at) if ends_traceback(&log[..at]) || is_memory_fault(status, log, false) => true,
+            _ => is_crash(code, &log.join("\n"), Duration::ZERO),
+        },
     }
 }
 
@@ -140,6 +142,17 @@ mod tests {
         for (status, log) in [(0, PYTHON), (-15, RUST), (-9, ""), (143, PYTHON), (1, "stopped")] {
             assert!(!has_crashed(status, log), "{status} {log}");
         }
+        let recovered = format!(
+            "panic: nil pointer dereference{}closed",
+            GO.replace("main.f", "runtime/debug.Stack")
+        );
+        let in_thread = PYTHON.replace("line 1", "line 1, in serve");
+        for log in ["ignored: TypeError: Cannot read properties of null", &recovered, &in_thread] {
+            assert!(!has_crashed(1, log), "{log}");
+        }
+        let mistake = format!("ERROR stopping\n{}", PYTHON.replace("log.Gap", "KeyError"));
+        assert!(has_crashed(1, &format!("{PYTHON}INFO closed")) && has_crashed(1, &mistake));
+
         let go = format!("panic: gap{GO}");
         for (status, log) in [(-11, ""), (-6, ""), (134, ""), (2, &go), (101, RUST), (1, PYTHON)] {
             assert!(has_crashed(status, log), "{status} {log}");

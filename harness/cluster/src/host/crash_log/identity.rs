@@ -79,9 +79,10 @@ fn starts_with_any(text: &str, prefixes: &[&str]) -> bool {
     prefixes.iter().any(|prefix| text.starts_with(prefix))
 }
 
-/// The lines without colours and exception groups.
+/// The lines without colours, and with Python's tracebacks in their plain form.
 pub(super) fn plain(log: &[String]) -> Vec<String> {
-    python::ungrouped(log.iter().map(|line| without_colours(line).into_owned()).collect())
+    let lines = log.iter().map(|line| without_colours(line).into_owned()).collect();
+    python::untangled(&python::ungrouped(lines))
 }
 
 /// Replaces the long signature of a C++ template in a failed assertion or contract with its name.

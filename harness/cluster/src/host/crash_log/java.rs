@@ -228,7 +228,7 @@ pub(super) fn cause_of_shutdown(lines: &[String]) -> Option<Trace> {
     }
 
     // The earliest of those that are likeliest to be no mere consequence, and to have ended the process.
-    let is_disconnection = |error: &str| ErrorKind::of(error, &[]).may_follow_shutdown();
+    let is_disconnection = |error: &str| ErrorKind::of(error).may_follow_shutdown();
     let ranked = found
         .into_iter()
         .rev()

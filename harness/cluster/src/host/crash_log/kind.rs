@@ -35,7 +35,6 @@ const LOST_CONNECTION: Words = Words {
     ],
 };
 
-/// A file has an end too, so these count as a connection's only with a socket in their stack.
 const END_OF_FILE: Words =
     Words { types: &["EOFException", "EOFError"], messages: &["unexpectedeof"] };
 const END_OF_STREAM: Words = Words { types: &["IncompleteReadError"], messages: &[] };
@@ -82,12 +81,24 @@ const INTERRUPTION: Words = Words {
     ],
 };
 
+/// Errors of the program itself, even if their message quotes a disconnection.
+const MISTAKES: [&str; 6] = [
+    "AttributeError",
+    "java.lang.ClassCastException",
+    "KeyError",
+    "NameError",
+    "ReferenceError",
+    "TypeError",
+];
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorKind {
     MemoryFault,
     Assertion,
     /// The other end closed a connection in the ordinary way.
     EndOfStream,
+    /// A connection or a file ended early.
+    EndOfInput,
     /// A connection was reset or refused.
     LostConnection,
     /// A thread was interrupted, or its own process closed its socket or its channel.
@@ -104,21 +115,23 @@ impl Words {
 }
 
 impl ErrorKind {
-    /// `stack` has the lines of the error's report, if they are known.
-    pub fn of(error: &str, stack: &[String]) -> ErrorKind {
+    pub fn of(error: &str) -> ErrorKind {
         let lower = error.to_lowercase();
         let is = |words: &Words| words.describe(error, &lower);
-        let has_socket = || stack.iter().any(|it| it.to_lowercase().contains("socket"));
 
         if names_fault(error) {
             ErrorKind::MemoryFault
         } else if lower.contains("assert") {
             ErrorKind::Assertion
-        } else if is(&END_OF_STREAM) || is(&END_OF_FILE) && has_socket() {
+        } else if is_mistake(error) {
+            ErrorKind::Other
+        } else if is(&END_OF_STREAM) {
             ErrorKind::EndOfStream
+        } else if is(&END_OF_FILE) {
+            ErrorKind::EndOfInput
         } else if is(&LOST_CONNECTION) {
             ErrorKind::LostConnection
-        } else if is(&INTERRUPTION) || is(&END_OF_FILE) {
+        } else if is(&INTERRUPTION) {
             ErrorKind::Interruption
         } else {
             ErrorKind::Other
@@ -133,6 +146,11 @@ impl ErrorKind {
     pub fn may_follow_shutdown(self) -> bool {
         !self.is_defect() && self != ErrorKind::Other
     }
+}
+
+/// Whether an error is of a type that no program raises in order to stop.
+pub(super) fn is_mistake(error: &str) -> bool {
+    MISTAKES.iter().any(|it| error.starts_with(it))
 }
 
 /// UndefinedBehaviorSanitizer prints `FILE:LINE:COLUMN: runtime error: …`. Go's logger puts no column
@@ -164,7 +182,8 @@ mod tests {
             ("java.io.IOException: Stream closed", Interruption),
             ("panic: context canceled", Interruption),
             ("`Err` value: RecvError", Interruption),
-            ("java.io.EOFException", Interruption),
+            ("java.io.EOFException", EndOfInput),
+            ("TypeError: can only concatenate str (not \"ConnectionResetError\")", Other),
             ("ConnectionAbortedError", LostConnection),
             ("Error: read ECONNRESET", LostConnection),
             ("asyncio.exceptions.IncompleteReadError: 0 bytes read", EndOfStream),
@@ -174,7 +193,7 @@ mod tests {
             ("AssertionError: Broken pipe", Assertion),
             ("java.lang.NullPointerException: connection reset", MemoryFault),
         ] {
-            assert_eq!(ErrorKind::of(error, &[]), kind, "{error}");
+            assert_eq!(ErrorKind::of(error), kind, "{error}");
         }
     }
 }

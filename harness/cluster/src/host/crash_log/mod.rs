@@ -11,6 +11,7 @@ mod identity;
 pub mod java;
 mod kind;
 mod memory_fault;
+mod middleware;
 mod place;
 mod python;
 mod race;

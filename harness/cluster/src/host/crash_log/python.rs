@@ -10,9 +10,19 @@ const GROUP: &str = "+ Exception Group Traceback (most recent call last)";
 const CHAIN: [&str; 2] = ["The above exception was the direct", "During handling of the above"];
 
 const INSTALLED: [&str; 2] = ["/site-packages/", "/dist-packages/"];
-/// Frameworks that a project may have copied into any directory.
+/// Packages that call a server's handlers.
 const FRAMEWORKS: &str = "aiohttp anyio django fastapi flask gevent grpc gunicorn hypercorn starlette \
     tornado trio twisted uvicorn waitress werkzeug";
+
+/// Where the commonest of them catch an error. A project may have installed them in any directory.
+const CATCHERS: [[&str; 2]; 6] = [
+    ["/aiohttp/web_protocol.py", ""],
+    ["/django/core/handlers/", ""],
+    ["/flask/app.py", "wsgi_app"],
+    ["/grpc/_server.py", ""],
+    ["/tornado/web.py", ""],
+    ["/uvicorn/protocols/", ""],
+];
 
 /// A line `File "PATH", line N, in FUNCTION`.
 #[derive(Clone, Copy)]
@@ -33,13 +43,93 @@ impl<'a> Frame<'a> {
         self.path.starts_with("<frozen ") || self.path.contains("/lib/python3") && !is_installed
     }
 
-    /// The name of its package, if that is installed or a known framework.
-    pub fn library(self) -> Option<&'a str> {
-        let installed =
-            INSTALLED.iter().find_map(|it| self.path.rsplit_once(it)?.1.split('/').next());
-        let is_framework = |name: &&str| FRAMEWORKS.split(' ').any(|it| it == *name);
-        installed.or_else(|| self.path.rsplit('/').skip(1).find(is_framework))
+    pub fn is_of_known_framework(self) -> bool {
+        let is_catcher = |[file, function]: &[&str; 2]| {
+            self.path.contains(file) && self.function.starts_with(function)
+        };
+        self.library().is_some_and(|name| FRAMEWORKS.split(' ').any(|it| it == name))
+            || CATCHERS.iter().any(is_catcher)
     }
+
+    /// The name of its package, if that is installed.
+    pub fn library(self) -> Option<&'a str> {
+        INSTALLED.iter().find_map(|it| self.path.rsplit_once(it)?.1.split('/').next())
+    }
+}
+
+/// Whether a line has the form `NAME` or `NAME: MESSAGE`, and is no log record such as `INFO: up`.
+pub(super) fn names_exception(line: &str) -> bool {
+    let name = line.split(": ").next().unwrap_or_default().trim_end_matches(':');
+    name.contains(char::is_lowercase)
+        && name.starts_with(|it: char| it.is_alphabetic() || it == '_')
+        && name.chars().all(|it| it.is_alphanumeric() || "_.<>".contains(it))
+}
+
+/// Follows the tracebacks that threads print at the same time, line by line.
+#[derive(Default)]
+pub(super) struct Overlap {
+    /// The tracebacks whose exceptions are still to come.
+    open: usize,
+    foreign_lines: usize,
+}
+
+impl Overlap {
+    /// After this many other lines, the rest of a traceback has been lost.
+    const FOREIGN_LINES_MAX: usize = 20;
+
+    pub fn is_open(&self) -> bool {
+        self.open > 0
+    }
+
+    pub fn read(&mut self, line: &str) {
+        if line.trim_end().trim_end_matches(':').ends_with(TRACEBACK) && !line.starts_with(' ') {
+            (self.open, self.foreign_lines) = (self.open + 1, 0);
+        } else if self.is_open() && names_exception(line.trim_end()) {
+            self.open -= 1;
+        } else if self.is_open() && !line.starts_with(' ') {
+            self.foreign_lines += 1;
+            if self.foreign_lines > Self::FOREIGN_LINES_MAX {
+                self.open = 0;
+            }
+        }
+    }
+
+    /// The length of the traceback that begins in the first line, with all that overlap it.
+    pub fn extent(lines: &[String]) -> usize {
+        let mut overlap = Overlap::default();
+        let is_over = |line: &String| {
+            overlap.read(line);
+            !overlap.is_open()
+        };
+        lines.iter().position(is_over).map_or(lines.len(), |it| it + 1)
+    }
+}
+
+/// Removes what other threads have logged within a traceback. Of overlapping tracebacks, the gravest
+/// exception remains.
+pub(super) fn untangled(lines: &[String]) -> Vec<String> {
+    let (mut plain, mut rest) = (Vec::new(), lines);
+    while !rest.is_empty() {
+        let (part, later) = rest.split_at(Overlap::extent(rest));
+        rest = later;
+
+        let exceptions = (1..part.len()).filter(|at| names_exception(&part[*at]));
+        match exceptions.min_by_key(|at| mildness(&part[*at])) {
+            Some(at) => {
+                let frames =
+                    part[1..at].iter().filter(|it| it.starts_with(' ') || *it == super::GAP);
+                plain.extend([&part[0]].into_iter().chain(frames).chain([&part[at]]).cloned());
+            }
+            None => plain.extend_from_slice(part),
+        }
+    }
+    plain
+}
+
+/// One error makes other threads or tasks lose their connections.
+fn mildness(error: &str) -> (bool, bool) {
+    let kind = ErrorKind::of(error);
+    (!kind.is_defect(), kind.may_follow_shutdown())
 }
 
 /// The frames of the traceback whose exception is in line `at`, the outermost first.
@@ -103,10 +193,9 @@ fn gravest_member(group: &[String]) -> Vec<String> {
         let lines = &lines[usize::from(lines.first()?.contains(TRACEBACK))..];
         let message = lines.iter().find(|it| !is_frame(it))?;
         let is_group = message.contains(" sub-exception");
-        (!is_group).then(|| (ErrorKind::of(message, &[]), lines))
+        (!is_group).then(|| (mildness(message), lines))
     });
-    // One task's error cancels the others, which may then lose their connections.
-    match members.min_by_key(|(kind, _)| (!kind.is_defect(), kind.may_follow_shutdown())) {
+    match members.min_by_key(|(mildness, _)| *mildness) {
         Some((_, member)) => {
             outer.iter().take_while(|it| is_frame(it)).chain(member).cloned().collect()
         }

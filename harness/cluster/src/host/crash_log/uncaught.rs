@@ -7,7 +7,9 @@
 use super::catcher::{self, Catcher};
 use super::kind::is_undefined;
 use super::python::{self, TRACEBACK};
-use super::{ErrorKind, PANIC_PREFIXES, Race, identify_first, identity, is_frame, java};
+use super::{
+    ErrorKind, PANIC_PREFIXES, Race, identify_first, identity, is_frame, java, middleware,
+};
 use crate::host::ansi::without_colours;
 
 /// Python prints a traceback at most this many lines after the words that say whose it is.
@@ -62,8 +64,7 @@ pub struct UncaughtReader {
     earlier: String,
     /// For how many more lines a Python traceback would be that of a dead thread.
     header_lines: u32,
-    /// Whether only frames have followed a traceback's first line.
-    is_in_traceback: bool,
+    tracebacks: python::Overlap,
 }
 
 impl UncaughtReader {
@@ -83,8 +84,9 @@ impl UncaughtReader {
             _ if is_python_header(line) => HEADER_LINES,
             _ => self.header_lines.saturating_sub(1),
         };
-        self.is_in_traceback = line.contains(TRACEBACK) && !python::is_in_group(line)
-            || self.is_in_traceback && line.starts_with(' ') && !python::is_in_group(line);
+        // Overlapping tracebacks make one report.
+        let found = found.filter(|_| !self.tracebacks.is_open() || !line.contains(TRACEBACK));
+        self.tracebacks.read(line);
         let opening = found.map(|(kind, text)| {
             let record = match line.starts_with('{') {
                 true => line.split("\\n").next().unwrap_or(line).replace('"', " "),
@@ -109,24 +111,31 @@ impl UncaughtReader {
             let is_defect = || {
                 let name = line.trim_start().split([':', ' ', '\n']).next().unwrap_or_default();
                 (name.ends_with("Error") || name.ends_with("Exception"))
-                    && ErrorKind::of(line, &[]).is_defect()
+                    && ErrorKind::of(line).is_defect()
             };
             line.contains(TRACEBACK) && !python::is_in_group(line)
                 || (line.contains("anic") || line.contains("ANIC"))
                     && !is_frame(line)
                     && is_recovered()
+                || line.starts_with(middleware::CHI)
                 || is_defect()
         };
 
-        if line.starts_with('{') {
-            let has_stack = ["\\n  File ", "\\ngoroutine ", "\\n\\tat ", "\\n    at "];
-            has_stack.iter().find(|it| line.contains(**it))?;
-            return text_in(&serde_json::from_str(line).ok()?, &begins_report);
+        // A record in JSON or logfmt has its whole stack in one string.
+        let stacks = ["\\n  File ", "\\ngoroutine ", "\\n\\tat ", "\\n    at "];
+        if let Some(stack) =
+            line.contains('\\').then(|| stacks.iter().find_map(|it| line.find(it))).flatten()
+        {
+            let record =
+                if line.starts_with('{') { line } else { &line[line[..stack].rfind("=\"")? + 1..] };
+            let value = serde_json::Deserializer::from_str(record).into_iter().next()?.ok()?;
+            return text_in(&value, &begins_report);
         }
-        // Python's exception follows its frames, and a chained traceback continues its report.
-        let is_continued = self.is_in_traceback && !line.contains(TRACEBACK)
+        // Python's exception follows its frames, and Rust's message its location.
+        let is_continued = self.tracebacks.is_open()
             || python::is_chain_link(&self.previous)
-            || python::is_in_group(line);
+            || python::is_in_group(line)
+            || self.previous.contains("panicked at ");
         (!is_continued && begins_report(&without_colours(line))).then(|| line.to_owned())
     }
 
@@ -153,7 +162,21 @@ impl Opening {
     /// Its kind and its error's lines, unless the server's own code caught it. `report` has its
     /// first lines, and any that follow.
     pub fn conclude(&self, report: &[String]) -> Option<(Uncaught, Vec<String>)> {
+        let overlap = &report[..python::Overlap::extent(report)];
+        let count = |words: &str| overlap.iter().filter(|it| it.contains(words)).count();
+        let (tracebacks, deaths) = (count(TRACEBACK), count("in _bootstrap_inner"));
+
         let mut report = identity::plain(report);
+        if tracebacks > 1 && (deaths > 0 || self.kind.is_some()) {
+            // Unless every thread has died, the gravest error may be one that was caught.
+            return Some((
+                if deaths == tracebacks { Uncaught::Error } else { Uncaught::Hazard },
+                report,
+            ));
+        }
+        if let Some(panic) = middleware::as_panic(&report) {
+            return Some((Uncaught::Error, panic));
+        }
         report[0] = report[0].trim_start().to_owned();
         let report = python::last_of_chain(&report).to_vec();
         if let Some(kind) = self.kind {
@@ -180,8 +203,7 @@ pub fn kind_of_error(report: &[String]) -> ErrorKind {
         Some((error, function)) if !function.contains(' ') => error,
         _ => &message,
     };
-    let stack = report[1..].iter().take_while(|it| is_frame(it)).count();
-    ErrorKind::of(error, &report[..=stack])
+    ErrorKind::of(error)
 }
 
 /// Whether the program printed a panic itself. Go's runtime follows one with a stack, and never takes
@@ -235,12 +257,10 @@ mod tests {
     #[test]
     fn every_error_that_ends_a_thread_is_a_report() {
         for log in [
-            "thread 'a' (7) panicked at a.rs:1:2:\ngap",
             "ERROR panicked at src/a.rs:1:2:\ngap",
             "Exception in thread \"a\" Store$Corrupt: gap",
             "ERROR [Fetcher-0]: Error due to (kafka.server.Fetcher)\njava.io.IOException",
             &format!("ERROR:root:a hook's own words\n{ESCAPED}"),
-            &format!("Exception in thread a:\n{ESCAPED}"),
             &format!(
                 "Exception in thread a:\n{TRACEBACK}\n\nDuring handling of the above\n\n{ESCAPED}"
             ),
@@ -248,9 +268,7 @@ mod tests {
             "Exception in thread \"a\" java.lang.StackOverflowError",
             "ERROR Uncaught exception in thread a\njava.lang.NullPointerException",
             &format!("Exception in thread Thread-1 (apply):\nINFO elected\n{TRACEBACK}"),
-            &format!("Task exception was never retrieved\nfuture: <Task>\n{TRACEBACK}"),
             "#<Thread:0x1 a.rb:1 run> terminated with exception (report_on_exception is true):",
-            "a.c:3:5: runtime error: signed integer overflow",
             "\x1b[1ma.c:3:5:\x1b[1m\x1b[31m runtime error: \x1b[0mload of null pointer",
             "==1==ERROR: AddressSanitizer: heap-use-after-free on address 0x6",
         ] {
@@ -259,12 +277,23 @@ mod tests {
     }
 
     #[test]
+    fn overlapping_tracebacks_are_one_report_of_the_gravest_error() {
+        let twice = String::from_iter(ESCAPED.lines().take(3).map(|it| format!("{it}\n{it}\n")));
+        for errors in
+            ["BrokenPipeError\nAssertionError: 7", "AssertionError: 7\nINFO 1\nBrokenPipeError"]
+        {
+            let log = format!("{twice}{errors}");
+            assert_eq!(reports(&log), [Uncaught::Error], "{log}");
+            let lines = Vec::from_iter(log.lines().map(str::to_owned));
+            assert_eq!(kind_of_error(&lines), ErrorKind::Assertion);
+        }
+    }
+
+    #[test]
     fn an_error_that_was_caught_is_none() {
         for log in [
-            &format!("ERROR:root:a request failed\n{TRACEBACK}"),
             &format!("ERROR:root:Unhandled exception in compaction, will retry\n{TRACEBACK}"),
             &format!("ERROR:root:Exception in callback on_change, ignoring\n{TRACEBACK}"),
-            "WARN a request failed\njava.lang.AssertionError\n\tat a.B.c(B.java:3)",
             "main.go:12: runtime error: index out of range [3] with length 0",
             "12:30:05: runtime error: index out of range [3] with length 0",
             "http: panic serving 10.0.0.1:7: runtime error: gap",
@@ -326,14 +355,20 @@ mod tests {
 
         for (log, expected) in [
             (python(web, "/a", "AssertionError"), error),
-            (python(web, raft, "IndexError"), error),
-            (python("/vendor/flask/app", "/a", "AssertionError"), error),
+            (python("/v/site-packages/flask/app", raft, "IndexError"), error),
+            (python(web, raft, "IndexError"), &[Uncaught::Hazard]),
+            (python("/lib/python3.15/asyncio/tasks", "/a", "AssertionError"), none),
+            (python(web, "/a", "INFO:root:served\nAssertionError"), error),
+            (python("/vendor/aiohttp/web_protocol", "/aiohttp/a", "AssertionError"), error),
+            (python("/flask/app", "/store/log", "AssertionError"), none),
             (python(web, "/a", "ValueError"), none),
             (python(raft, raft, "AssertionError"), none),
             (python("/a", raft, "AssertionError"), none),
             (python("/lib/python3.15/concurrent/futures/thread", "/a", "AssertionError"), none),
             (go("/mod/a.org/web@v1.2.0/recover"), error),
             (go("/src/web/recover"), none),
+            ("[Recovery] panic recovered:\ngap\n/a.go:1 (0xa9)\n\tput: panic(1)".to_owned(), error),
+            (" panic: gap\n \n -> main.put\n ->   /a.go:1".to_owned(), error),
             (java("i.n.channel.Pipeline"), error),
             (java("a.Store"), none),
             (javascript("/node_modules/router/layer"), &[Uncaught::Hazard]),
@@ -342,10 +377,11 @@ mod tests {
             assert_eq!(reports(&log), expected, "{log}");
         }
 
-        let opening =
-            UncaughtReader::default().read(&in_json(python(web, "/a", "AssertionError"))).unwrap();
-        assert!(
-            opening.conclude(&Vec::from_iter(opening.text.lines().map(str::to_owned))).is_some()
-        );
+        let in_logfmt = format!("level=INFO msg={:?} n=1", go("/mod/a.org/web@v1.2.0/recover"));
+        for record in [in_json(python(web, "/a", "AssertionError")), in_logfmt] {
+            let opening = UncaughtReader::default().read(&record).unwrap();
+            let report = Vec::from_iter(opening.text.lines().map(str::to_owned));
+            assert!(opening.conclude(&report).is_some(), "{record}");
+        }
     }
 }

@@ -116,7 +116,8 @@ impl Coordinator {
             Some("it aborted after a fault hit another process of its node")
         } else if is_stopped
             && crash_log::identify(log)
-                .is_some_and(|it| ErrorKind::of(&it, log).may_follow_shutdown())
+                .and(crash_log::cause(log))
+                .is_some_and(|it| ErrorKind::of(&it).may_follow_shutdown())
         {
             Some("the shutdown of its node interrupted it")
         } else if self.is_startup() {

@@ -70,7 +70,7 @@ impl<'a> Excuses<'a> {
         let error = crash_log::kind_of_error(report);
         if manifest.suppressed_output.iter().any(|it| it.covers(node, offset)) {
             // A program that wraps a memory fault in an exception of its own has handled it.
-            let outermost = java::exception(&report[0]).map_or(error, |it| ErrorKind::of(it, &[]));
+            let outermost = java::exception(&report[0]).map_or(error, |it| ErrorKind::of(it));
             return Some(kind)
                 .filter(|it| *it == Uncaught::Error && outermost == ErrorKind::MemoryFault);
         }
@@ -83,6 +83,8 @@ impl<'a> Excuses<'a> {
             ErrorKind::LostConnection if self.have_disconnected(offset) => None,
             // A client program may drop a connection without our knowledge.
             ErrorKind::LostConnection => Some(Uncaught::Hazard),
+            // A stack seldom shows whether a stream belongs to a socket or to a file.
+            ErrorKind::EndOfInput if mentions_socket(report) => Some(Uncaught::Hazard),
             _ => Some(kind),
         }
     }
@@ -96,6 +98,11 @@ impl<'a> Excuses<'a> {
         let is_starting = self.manifest.times.ready.is_none_or(|it| time <= it + SLACK_NS);
         is_starting || self.first_disconnection.is_some_and(|it| it <= time + SLACK_NS)
     }
+}
+
+fn mentions_socket(report: &[String]) -> bool {
+    let mut stack = report[1..].iter().take_while(|it| it.starts_with([' ', '\t']));
+    stack.any(|it| it.to_lowercase().contains("socket"))
 }
 
 /// Whether a text has these words, and not only their letters. A capital begins a word of a class's name.
@@ -185,7 +192,9 @@ mod tests {
     fn only_a_socket_may_end_in_any_run() {
         let of_file = died_of("java.io.EOFException");
         let of_socket = of_file.replace("a.Log.", "a.SocketReader.");
-        assert_eq!([of_socket, of_file].map(|it| verdict(&it, |_| ())), [Valid, Violation]);
+        let of_stream = died_of("asyncio.IncompleteReadError");
+        let found = [of_stream, of_socket, of_file].map(|it| verdict(&it, |_| ()));
+        assert_eq!(found, [Valid, Unknown, Violation]);
     }
 
     #[test]
