@@ -140,7 +140,7 @@ fn a_slow_node_is_not_accused() {
 fn a_server_that_outlasts_its_grace_period_is_undecided_and_a_helper_is_not() {
     let Some(scene) = shelf("grace") else { return };
     let restart = "{ kind = 'restart-graceful', at = '500ms', for = '200ms', targets = ['n3'], params.grace_ns = 1_000_000_000 }";
-    let pause = "{ kind = 'pause', at = '400ms', for = '2s', targets = ['n3'] }";
+    let pause = "{ kind = 'pause-one', at = '400ms', for = '2s', targets = ['n3'] }";
     scene.file("alone.toml", format!("faults = []\nfault = [{restart}]"));
     scene.file("paused.toml", format!("faults = []\nfault = [{pause}, {restart}]"));
     let wrapper = "command = ['sh', '-c', '(trap \"\" TERM; sleep 100) & \"$@\"; exit', 'sh', ";

@@ -73,7 +73,7 @@ fn a_storm_names_its_link_its_messages_and_their_sender() {
 #[ignore = "second tier"]
 fn a_burst_is_no_storm_and_a_system_file_can_allow_a_larger_one() {
     let Some(scene) = scene() else { return };
-    for (burst, model) in [("50000", ""), ("130000", ""), ("150000", "work_budget = 2")] {
+    for (burst, model) in [("150000", ""), ("250000", "work_budget = 2")] {
         let system = server(&scene, &["tcp", burst], model);
         let done = scene.whitewater(&format!("{RUN} {system}"));
         assert_eq!(check(&done.json(), "completed")["verdict"], "valid", "{done}");

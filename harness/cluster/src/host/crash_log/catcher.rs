@@ -29,6 +29,8 @@ const PYTHON_CONTEXTS: [&str; 7] = [
     "transport: <",
     "Exception ignored ",
 ];
+/// A signal handler may raise an exception in order to stop the program.
+const STOP_REQUESTS: [&str; 4] = ["SIGTERM", "SIGINT", "Shutdown", "Terminated"];
 /// Netty's and Tomcat's words, for a log that does not name its loggers.
 const JAVA_CONTAINERS: [&str; 2] = ["reached at the tail of the pipeline", "Servlet.service() "];
 
@@ -171,5 +173,6 @@ pub(super) fn was_logged(lines: &[String], at: usize) -> bool {
     let is_at_top = ["", "<module>", "_run_module_as_main"].contains(&first.function);
     let has_record = ["ERROR", "CRITICAL"].iter().any(|it| record(first.at - 1).contains(it));
     let is_bug = ErrorKind::of(&lines[at]).is_defect() || is_mistake(&lines[at]);
-    !is_at_top || has_record && !is_bug
+    let is_request = STOP_REQUESTS.iter().any(|it| lines[at].contains(it));
+    !is_at_top || (has_record || is_request) && !is_bug
 }

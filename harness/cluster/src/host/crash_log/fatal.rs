@@ -147,6 +147,7 @@ mod tests {
             GO.replace("main.f", "runtime/debug.Stack")
         );
         let in_thread = PYTHON.replace("line 1", "line 1, in serve");
+        assert!(!has_crashed(1, &PYTHON.replace("log.Gap: 7", "Stop: SIGTERM")));
         for log in ["ignored: TypeError: Cannot read properties of null", &recovered, &in_thread] {
             assert!(!has_crashed(1, log), "{log}");
         }

@@ -60,7 +60,10 @@ impl<'a> Frame<'a> {
 /// Whether a line has the form `NAME` or `NAME: MESSAGE`, and is no log record such as `INFO: up`.
 pub(super) fn names_exception(line: &str) -> bool {
     let name = line.split(": ").next().unwrap_or_default().trim_end_matches(':');
-    name.contains(char::is_lowercase)
+    // A class has a capital, unless it is like `socket.timeout`.
+    let is_class = name.contains(char::is_uppercase) || name.contains('.');
+    is_class
+        && name.contains(char::is_lowercase)
         && name.starts_with(|it: char| it.is_alphabetic() || it == '_')
         && name.chars().all(|it| it.is_alphanumeric() || "_.<>".contains(it))
 }

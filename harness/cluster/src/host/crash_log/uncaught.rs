@@ -358,7 +358,7 @@ mod tests {
             (python("/v/site-packages/flask/app", raft, "IndexError"), error),
             (python(web, raft, "IndexError"), &[Uncaught::Hazard]),
             (python("/lib/python3.15/asyncio/tasks", "/a", "AssertionError"), none),
-            (python(web, "/a", "INFO:root:served\nAssertionError"), error),
+            (python(web, "/a", "INFO:root:served\nraft: elected\nAssertionError"), error),
             (python("/vendor/aiohttp/web_protocol", "/aiohttp/a", "AssertionError"), error),
             (python("/flask/app", "/store/log", "AssertionError"), none),
             (python(web, "/a", "ValueError"), none),

@@ -70,7 +70,7 @@ impl<'a> Excuses<'a> {
         let error = crash_log::kind_of_error(report);
         if manifest.suppressed_output.iter().any(|it| it.covers(node, offset)) {
             // A program that wraps a memory fault in an exception of its own has handled it.
-            let outermost = java::exception(&report[0]).map_or(error, |it| ErrorKind::of(it));
+            let outermost = java::exception(&report[0]).map_or(error, ErrorKind::of);
             return Some(kind)
                 .filter(|it| *it == Uncaught::Error && outermost == ErrorKind::MemoryFault);
         }

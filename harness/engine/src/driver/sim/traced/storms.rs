@@ -18,7 +18,7 @@ use crate::driver::sim::event_loop::Driver as _;
 const MESSAGE_BYTES_MIN: u64 = 2;
 /// A client may pipeline its requests, so it is credited with one more per this many bytes.
 const REQUEST_BYTES: u64 = 1_024;
-/// A storm goes on until this many sends are sampled, or for this long.
+/// This many sends of a storm are sampled, for at most this long.
 const SAMPLES: u64 = 256;
 const SAMPLING_TIME: Nanos = 2_000_000_000;
 
@@ -93,18 +93,28 @@ impl Traced {
         // A storm of connection attempts has no writes to sample.
         let has_writes = storm.flows.iter().any(|it| it.traffic != Traffic::Syn);
         let until = self.sim.now + SAMPLING_TIME;
-        let goes_on = !has_writes || {
-            self.run_until(until, &|it| it.machine.sampled_sends() >= SAMPLES);
-            let drawn = self.sim.budget.drawn();
-            self.run_until(until, &|it| it.sim.budget.drawn() > drawn)
-        };
+        let limit = self.sim.budget.drawn() + self.sim.budget.reserve();
+        let is_doubled = |it: &Traced| it.sim.budget.drawn() > limit;
+        self.run_until(until, &|it| {
+            !has_writes || it.machine.sampled_sends() >= SAMPLES || is_doubled(it)
+        });
 
         for (flow, host) in storm.flows.iter_mut().zip(hosts) {
             flow.stack = self.machine.sender_stack(host);
             flow.stack.truncate(crate::driver::stacks::FRAMES_MAX);
         }
         self.machine.stop_sampling_sends();
-        goes_on
+
+        // A storm uses up a second reserve, or is still going on at the end of that time.
+        let drawn = self.sim.budget.drawn();
+        if !has_writes || self.run_until(until, &is_doubled) {
+            return true;
+        }
+        if self.sim.now < until {
+            return self.sim.budget.drawn() > drawn;
+        }
+        let drawn = self.sim.budget.drawn();
+        self.run_until(until + SAMPLING_TIME, &|it| it.sim.budget.drawn() > drawn)
     }
 
     /// Returns whether the condition held by that time, and before the end of the run.
