@@ -86,7 +86,7 @@ fn a_crash_is_identified_by_the_signal_that_the_process_did_not_survive() {
         ("", "SIGSEGV in in_own_code"),
         ("libc+exits", "SIGSEGV in in_a_libc_call"),
         ("quits", "cannot go on [with code 3]"),
-        ("panics", "no table"),
+        ("panics", "no table [in in_own_code]"),
     ] {
         let verdict = scene.whitewater(&format!("{RUN}=crashes+{traits} --format json")).json();
         assert_eq!(verdict["stats"]["signatures"][0], format!("crash: {cause}"));

@@ -97,7 +97,7 @@ fn has_label(result: &Value, written: &HashSet<Value>) -> bool {
     let Value::Text(text) = result else { return false };
     let is_written = |part: &str| {
         let is_number = part.parse().is_ok_and(|it| written.contains(&Value::Int(it)));
-        !part.is_empty() && (is_number || written.contains(&part.into()))
+        !part.is_empty() && part.len() < text.len() && (is_number || written.contains(&part.into()))
     };
     let separators = text.match_indices(|it: char| it.is_ascii_punctuation() || it == ' ');
     let cuts =

@@ -255,6 +255,7 @@ fn forms_that_are_not_understood_are_no_violation_and_a_bare_stale_read_is() {
     ] {
         assert_eq!(judged(&steps), Some(Unknown), "{steps:?}");
     }
+    assert_eq!(judged(&[["write", "1", "ok", "1"], read(r#""1""#)]), Some(Violation));
     let second = ["write", "20", "ok", "{:value 20 :version 2}"];
     for wrong in ["10", "{:value 99 :version 3}", "{:value 0 :version 0}"] {
         assert_eq!(judged(&[FIRST, second, read(wrong)]), Some(Violation), "{wrong}");
