@@ -46,6 +46,20 @@ impl Exit {
         Exit { exit, signature, crash: Some(crash), is_of_child: true }
     }
 
+    fn may_be_deliberate(&self) -> bool {
+        self.exit.status == "exit code 1 after the stop signal"
+            && crash_log::may_be_warning(&self.exit.log_tail)
+    }
+
+    fn undecided(&self) -> Check {
+        let error = crash_log::cause(&self.exit.log_tail).unwrap_or_default();
+        let reason = format!(
+            "{} exited after the stop signal with an error that it may have caught: {error}",
+            self.exit.node
+        );
+        Check::new(UNEXPECTED_EXIT, CheckVerdict::Unknown, reason)
+    }
+
     fn finding(&self) -> Finding {
         let UnexpectedExit { node, incarnation, status, time, log_tail, .. } = &self.exit;
         let subject = if self.is_of_child { "a child process of node" } else { "node" };
@@ -82,8 +96,10 @@ pub fn check(manifest: &Manifest, faults: &[FaultEvent]) -> Checked {
         Vec::from_iter(of_nodes.chain(of_children).filter(|it| it.exit.excuse.is_none()));
     exits.sort_by_key(|it| it.exit.time);
 
+    let (unclear, exits): (Vec<_>, Vec<_>) = exits.into_iter().partition(Exit::may_be_deliberate);
     let all = exits.iter().map(Exit::finding).collect();
-    let undecided = undecided_crash(manifest).or_else(|| shutdowns::undecided(manifest, faults));
+    let undecided = unclear.first().map(Exit::undecided).or_else(|| undecided_crash(manifest));
+    let undecided = undecided.or_else(|| shutdowns::undecided(manifest, faults));
     Findings { all, examined: Examined::Whole }.conclude(UNEXPECTED_EXIT, undecided)
 }
 

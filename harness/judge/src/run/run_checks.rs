@@ -197,6 +197,25 @@ mod tests {
     }
 
     #[test]
+    fn a_traceback_after_a_warning_may_be_a_deliberate_stop() {
+        let verdict = |error: &str| {
+            let log = [
+                "WARNING no goodbye",
+                "Traceback (most recent call last):",
+                "  File \"a.py\", line 9, in <module>",
+                error,
+            ];
+            let mut stopped = exit(None);
+            stopped.status = "exit code 1 after the stop signal".to_owned();
+            stopped.log_tail = log.map(str::to_owned).into();
+            let run = results::RunManifest { exits: vec![stopped], ..(*manifest()).clone() };
+            super::super::exits::check(&Manifest::new(run), &[]).verdict
+        };
+        let expected = [CheckVerdict::Unknown, CheckVerdict::Violation];
+        assert_eq!(["TimeoutError", "AssertionError"].map(verdict), expected);
+    }
+
+    #[test]
     fn an_exit_is_a_finding_unless_it_is_excused() {
         let with = |exits| Manifest::new(results::RunManifest { exits, ..(*manifest()).clone() });
         assert_eq!(super::super::exits::check(&with(vec![]), &[]).verdict, CheckVerdict::Valid);

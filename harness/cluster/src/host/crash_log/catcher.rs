@@ -172,7 +172,17 @@ pub(super) fn was_logged(lines: &[String], at: usize) -> bool {
     // Only its log record tells a handler at the top level from the interpreter.
     let is_at_top = ["", "<module>", "_run_module_as_main"].contains(&first.function);
     let has_record = ["ERROR", "CRITICAL"].iter().any(|it| record(first.at - 1).contains(it));
-    let is_bug = ErrorKind::of(&lines[at]).is_defect() || is_mistake(&lines[at]);
     let is_request = STOP_REQUESTS.iter().any(|it| lines[at].contains(it));
-    !is_at_top || (has_record || is_request) && !is_bug
+    !is_at_top || (has_record || is_request) && !is_bug(&lines[at])
+}
+
+/// Whether a log ends with a traceback that a handler at the top level may have attached to a warning.
+pub fn may_be_warning(log: &[String]) -> bool {
+    let Some(&[at, ..]) = super::locate_crash(log).as_deref() else { return false };
+    let record = python::frames(log, at).first().and_then(|it| log.get(it.at.checked_sub(2)?));
+    record.is_some_and(|it| it.contains("WARNING")) && !is_bug(&log[at])
+}
+
+fn is_bug(error: &str) -> bool {
+    ErrorKind::of(error).is_defect() || is_mistake(error)
 }

@@ -19,6 +19,7 @@ mod uncaught;
 
 use std::collections::BTreeSet;
 
+pub use catcher::may_be_warning;
 pub use fatal::{has_crashed, is_crash};
 pub use identity::{
     LAST_LINE, continues, first_place, identify, identify_first, identify_plain, is_distinctive,

@@ -106,12 +106,8 @@ impl Traced {
         self.machine.stop_sampling_sends();
 
         // A storm uses up a second reserve, or is still going on at the end of that time.
-        let drawn = self.sim.budget.drawn();
         if !has_writes || self.run_until(until, &is_doubled) {
             return true;
-        }
-        if self.sim.now < until {
-            return self.sim.budget.drawn() > drawn;
         }
         let drawn = self.sim.budget.drawn();
         self.run_until(until + SAMPLING_TIME, &|it| it.sim.budget.drawn() > drawn)
