@@ -276,7 +276,7 @@ pub fn check(
         logs.push(collector);
     };
     for node in &manifest.correct_nodes() {
-        scan(node, "", &alarms, Some(Excuses::of(manifest, faults, node, &time_of)));
+        scan(node, "", &alarms, Some(Excuses::of(run, manifest, faults, node, &time_of)));
     }
 
     // Scan only the entrypoint's lines. Test commands quote the errors of nodes in their output,
@@ -441,6 +441,14 @@ mod tests {
     }
 
     pub fn check_with(log: Option<&str>, change: impl FnOnce(&mut Manifest)) -> Check {
+        check_with_history(log, "", change)
+    }
+
+    pub fn check_with_history(
+        log: Option<&str>,
+        history: &str,
+        change: impl FnOnce(&mut Manifest),
+    ) -> Check {
         let temp = tempfile::tempdir().unwrap();
         let run = RunDir::create(temp.path(), 0, || 1).unwrap();
         let mut manifest = cluster::testing::manifest();
@@ -448,6 +456,7 @@ mod tests {
         manifest.times.ready = Some(1);
         manifest.alarms = vec!["ALARM".to_owned()];
         change(&mut manifest);
+        std::fs::write(run.history(), history).unwrap();
         run.create_node_dir(&manifest.nodes[0]).unwrap();
         if let Some(log) = log {
             std::fs::write(run.node_log(&manifest.nodes[0]), log).unwrap();

@@ -48,7 +48,7 @@ impl Exit {
 
     fn may_be_deliberate(&self) -> bool {
         self.exit.status == "exit code 1 after the stop signal"
-            && crash_log::may_be_warning(&self.exit.log_tail)
+            && crash_log::may_be_handled(&self.exit.log_tail)
     }
 
     fn undecided(&self) -> Check {

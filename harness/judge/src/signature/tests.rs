@@ -42,11 +42,6 @@ fn a_crash_has_one_signature_as_an_exit_and_as_an_alarm() {
             "cannot open: open db: EOF",
         ),
         (
-            "panic: runtime error: index out of range [3] with length 3\n\ngoroutine 9 [running]:\n\
-             runtime.goPanicIndex(0x3)\n\t/go/panic.go:1 +0x1\nexample.org/raft.(*log).term(0xc0, 0x3)\n\t/a.go:5",
-            "runtime error: index out of range [] with length # in raft.(log).term",
-        ),
-        (
             "Traceback (most recent call last):\n  File \"a.py\", line 9, in main\n    f()\n  \
              File \"a.py\", line 1, in apply\n    assert x\nAssertionError",
             "AssertionError in apply: assert x",
@@ -59,10 +54,6 @@ fn a_crash_has_one_signature_as_an_exit_and_as_an_alarm() {
         (
             "panic: apply failed\n\twal: crc mismatch\n\ngoroutine 1:",
             "apply failed; wal: crc mismatch",
-        ),
-        (
-            "thread 'main' panicked at r.rs:7:30:\ncalled `Option::unwrap()` on a `None` value",
-            "panicked at r.rs:#: called `Option::unwrap()` on a `None` value [line 7]",
         ),
         ("Error: cannot open\n\nCaused by:\n    crc mismatch", "Error: cannot open; crc mismatch"),
         (

@@ -31,6 +31,8 @@ const PYTHON_CONTEXTS: [&str; 7] = [
 ];
 /// A signal handler may raise an exception in order to stop the program.
 const STOP_REQUESTS: [&str; 4] = ["SIGTERM", "SIGINT", "Shutdown", "Terminated"];
+/// The interpreter's exit code after an exception that nobody caught.
+const PYTHON_UNCAUGHT: i32 = 1;
 /// Netty's and Tomcat's words, for a log that does not name its loggers.
 const JAVA_CONTAINERS: [&str; 2] = ["reached at the tail of the pipeline", "Servlet.service() "];
 
@@ -149,8 +151,9 @@ fn of_javascript(frames: &[(usize, &str)]) -> Catcher {
     }
 }
 
-/// Whether the error in line `at` was caught and logged, and so has not ended its process.
-pub(super) fn was_logged(lines: &[String], at: usize) -> bool {
+/// Whether the error in line `at` was caught and logged, or was the program's own way to stop. If
+/// not, it has ended the process with this exit `code`.
+pub(super) fn was_logged(lines: &[String], at: usize, code: i32) -> bool {
     let record = |at: usize| at.checked_sub(1).map_or("", |it| &lines[it]);
     if !ends_traceback(&lines[..at]) {
         // Each runtime has words of its own for an error that ends the process.
@@ -169,18 +172,30 @@ pub(super) fn was_logged(lines: &[String], at: usize) -> bool {
     let Some(first) = frames.first().filter(|it| record(it.at).contains(python::TRACEBACK)) else {
         return false;
     };
-    // Only its log record tells a handler at the top level from the interpreter.
     let is_at_top = ["", "<module>", "_run_module_as_main"].contains(&first.function);
-    let has_record = ["ERROR", "CRITICAL"].iter().any(|it| record(first.at - 1).contains(it));
-    let is_request = STOP_REQUESTS.iter().any(|it| lines[at].contains(it));
-    !is_at_top || (has_record || is_request) && !is_bug(&lines[at])
+    let has_own_code = code != PYTHON_UNCAUGHT && follows_record(lines, at);
+    !is_at_top || (has_own_code || is_stop_request(&lines[at])) && !is_bug(&lines[at])
 }
 
-/// Whether a log ends with a traceback that a handler at the top level may have attached to a warning.
-pub fn may_be_warning(log: &[String]) -> bool {
+/// Whether a log ends with a traceback that the interpreter and a handler at the top level would
+/// print alike, or with an error that the program may have raised in order to stop.
+pub fn may_be_handled(log: &[String]) -> bool {
     let Some(&[at, ..]) = super::locate_crash(log).as_deref() else { return false };
-    let record = python::frames(log, at).first().and_then(|it| log.get(it.at.checked_sub(2)?));
-    record.is_some_and(|it| it.contains("WARNING")) && !is_bug(&log[at])
+    let mentions_stop = STOP_REQUESTS.iter().any(|it| log[at].contains(it));
+    ends_traceback(&log[..at]) && (follows_record(log, at) || mentions_stop) && !is_bug(&log[at])
+}
+
+/// Whether the traceback of the error in line `at` may be attached to a log record.
+fn follows_record(lines: &[String], at: usize) -> bool {
+    let record = python::frames(lines, at).first().and_then(|it| lines.get(it.at.checked_sub(2)?));
+    record.is_some_and(|it| ["WARNING", "ERROR", "CRITICAL"].iter().any(|level| it.contains(level)))
+}
+
+/// Whether an exception is named after the request, or has only the signal as its message.
+/// `ShutdownError` and `OSError: SIGTERM lost a write` are neither.
+fn is_stop_request(error: &str) -> bool {
+    let (name, message) = error.split_once(": ").unwrap_or((error, ""));
+    STOP_REQUESTS.iter().any(|it| message == *it || name.ends_with(it))
 }
 
 fn is_bug(error: &str) -> bool {

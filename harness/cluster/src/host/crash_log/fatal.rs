@@ -36,7 +36,7 @@ pub fn has_crashed(status: ExitStatus, log: &[String]) -> bool {
         ExitStatus::Signal { .. } => true,
         _ if is_fatal => true,
         ExitStatus::Code { code } => match locate_crash(log).map(|it| it[0]) {
-            Some(at) if catcher::was_logged(log, at) => false,
+            Some(at) if catcher::was_logged(log, at, code) => false,
             // Python's exit handlers may log after its traceback.
             Some(at) if ends_traceback(&log[..at]) || is_memory_fault(status, log, false) => true,
             _ => is_crash(code, &log.join("\n"), Duration::ZERO),
@@ -105,8 +105,7 @@ mod tests {
         let recovered = GO.replace("main.f", "runtime/debug.Stack");
 
         for (code, stderr, expected) in [
-            (2, &["panic: gap", GO][..], always),
-            (2, &["fatal error: concurrent map writes", GO, GO], always),
+            (2, &["fatal error: concurrent map writes", GO, GO][..], always),
             (2, &["SIGSEGV: segmentation violation", GO, "rax    0x0\ngs     0x0"], always),
             (101, &[RUST, "closing"], always),
             (1, &["Exception in thread \"main\" a.Gap\n\tat a.B.c(B.java:3)\nclosing"], always),
@@ -153,6 +152,15 @@ mod tests {
         }
         let mistake = format!("ERROR stopping\n{}", PYTHON.replace("log.Gap", "KeyError"));
         assert!(has_crashed(1, &format!("{PYTHON}INFO closed")) && has_crashed(1, &mistake));
+
+        // The interpreter prints the same after an unrelated record, so the judge leaves these open.
+        let after_record = format!("ERROR lost a peer\n{PYTHON}");
+        let with = |error: &str| PYTHON.replace("log.Gap: 7", error);
+        for log in [&after_record, &with("ShutdownError: 7"), &with("OSError: gap at SIGTERM")] {
+            assert!(has_crashed(1, log), "{log}");
+            assert!(catcher::may_be_handled(&super::super::excerpt(log)), "{log}");
+        }
+        assert!(!has_crashed(3, &after_record) && !has_crashed(1, &with("server.Shutdown")));
 
         let go = format!("panic: gap{GO}");
         for (status, log) in [(-11, ""), (-6, ""), (134, ""), (2, &go), (101, RUST), (1, PYTHON)] {

@@ -1,7 +1,22 @@
-//! Reads the reports of the recovery middleware of gin and chi, which print stacks in their own forms.
+//! Reads the reports of middleware that has its own forms: the stacks of gin and chi, and the error
+//! page of Express.
 
 /// chi indents its first line by one space.
 pub(super) const CHI: &str = " panic: ";
+
+/// The title of the page with which Express answers a request whose error nobody has handled.
+pub const ERROR_PAGE: &str = "<title>Error</title>";
+/// A history keeps only the start of a reply.
+const QUOTED_CHARS: usize = 60;
+
+/// Whether a reply is that page, and is about the error whose report begins with this line.
+pub fn is_error_page_of(reply: &str, error: &str) -> bool {
+    // The page escapes these characters, and a second space.
+    let plain = error.split(['&', '<', '>', '"', '\'']).next().unwrap_or(error);
+    let plain = plain.split("  ").next().unwrap_or(plain);
+    let start = String::from_iter(plain.chars().take(QUOTED_CHARS));
+    reply.contains(ERROR_PAGE) && reply.contains(&format!("<pre>{start}"))
+}
 
 /// The panic and the function that raised it, as Go's runtime would print them.
 pub(super) fn as_panic(report: &[String]) -> Option<Vec<String>> {

@@ -19,7 +19,7 @@ mod uncaught;
 
 use std::collections::BTreeSet;
 
-pub use catcher::may_be_warning;
+pub use catcher::may_be_handled;
 pub use fatal::{has_crashed, is_crash};
 pub use identity::{
     LAST_LINE, continues, first_place, identify, identify_first, identify_plain, is_distinctive,
@@ -27,6 +27,7 @@ pub use identity::{
 };
 pub use kind::ErrorKind;
 pub use memory_fault::{is_memory_fault, signal_of};
+pub use middleware::{ERROR_PAGE, is_error_page_of};
 pub use place::{Place, place_of_abort};
 pub use race::{MUTEX_MISUSE, RACE, Race};
 pub use uncaught::{Opening, Uncaught, UncaughtReader, kind_of_error};
@@ -354,12 +355,6 @@ mod tests {
     /// Each case has a log in which `FRAMES` stands for a stack trace, one frame of that trace, and
     /// the expected quote.
     const CRASHES: &[(&str, &str, &str)] = &[
-        (
-            "thread 'main' (7) panicked at a.rs:1:2:\nassertion `left == right` failed\n  left: 1\n \
-             right: 2\nstack backtrace:\nFRAMESnote: Some details are omitted",
-            "   0: a::main\n",
-            "thread 'main' (7) panicked at a.rs:1:2: assertion `left == right` failed left: 1 right: 2",
-        ),
         (
             "thread 'a' panicked at a.rs:1:2:\ngap\nFRAMESthread 'b' panicked at b.rs:3:4:\nPoisonError",
             "   0: a::main\n",

@@ -1,9 +1,17 @@
 //! Decides whether the report of an uncaught error in a node's log is no finding of `log-alarms`.
 
+use std::cell::OnceCell;
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
+use std::path::PathBuf;
+
 use cluster::host::crash_log::{self, ErrorKind, Uncaught, java};
 use cluster::manifest::Manifest;
 use protocol::NodeId;
+use results::RunDir;
 use results::fault_log::{FaultEvent, FaultOp};
+use serde_json::Value as Json;
 
 use super::Clock;
 use crate::signature::Signature;
@@ -21,10 +29,14 @@ pub struct Excuses<'a> {
     /// When a fault, a crash or a timeout first broke connections.
     first_disconnection: Option<u64>,
     time_of: Clock<'a>,
+    history: PathBuf,
+    /// The error pages with which it answered our clients.
+    error_pages: OnceCell<BTreeSet<String>>,
 }
 
 impl<'a> Excuses<'a> {
     pub fn of(
+        run: &RunDir,
         manifest: &'a Manifest,
         faults: &[FaultEvent],
         node: &NodeId,
@@ -43,7 +55,8 @@ impl<'a> Excuses<'a> {
         let peers_crashes = manifest.exits.iter().map(|it| it.time);
         let first_disconnection =
             injections.chain(peers_crashes).chain(internal.first_timeout).min();
-        Excuses { manifest, node: node.clone(), crashes, first_disconnection, time_of }
+        let (node, history, error_pages) = (node.clone(), run.history(), OnceCell::new());
+        Excuses { manifest, node, crashes, first_disconnection, time_of, history, error_pages }
     }
 
     /// What remains of the report at this offset of the log. `message` identifies its error.
@@ -85,8 +98,26 @@ impl<'a> Excuses<'a> {
             ErrorKind::LostConnection => Some(Uncaught::Hazard),
             // A stack seldom shows whether a stream belongs to a socket or to a file.
             ErrorKind::EndOfInput if mentions_socket(report) => Some(Uncaught::Hazard),
+            // The log does not show who caught it, but the reply does.
+            _ if kind == Uncaught::Hazard && self.has_error_page(&report[0]) => {
+                Some(Uncaught::Error)
+            }
             _ => Some(kind),
         }
+    }
+
+    /// Whether a framework has answered one of our clients with this error.
+    fn has_error_page(&self, error: &str) -> bool {
+        let pages = self.error_pages.get_or_init(|| {
+            // The checks of the history report one that cannot be read.
+            let lines =
+                File::open(&self.history).into_iter().flat_map(|it| BufReader::new(it).lines());
+            let lines = lines.map_while(Result::ok).filter(|it| it.contains(crash_log::ERROR_PAGE));
+            let events = lines.filter_map(|it| serde_json::from_str::<Json>(&it).ok());
+            let own = events.filter(|it| it["node"] == self.node.as_str());
+            own.filter_map(|it| Some(it["error"].as_str()?.to_owned())).collect()
+        });
+        pages.iter().any(|it| crash_log::is_error_page_of(it, error))
     }
 
     /// Whether our records explain a lost connection at this offset of the log.
@@ -123,7 +154,7 @@ mod tests {
     use results::CheckVerdict::{self, Unknown, Valid, Violation};
     use results::suppressed_output::SuppressedOutput;
 
-    use super::super::tests::check_with;
+    use super::super::tests::{check_with, check_with_history};
     use super::*;
 
     const PANIC: &str = "thread 'a' panicked at a.rs:1:2:\ngap after 7\n";
@@ -134,6 +165,22 @@ mod tests {
 
     fn verdict(log: &str, change: impl FnOnce(&mut Manifest)) -> CheckVerdict {
         check_with(Some(log), change).verdict
+    }
+
+    #[test]
+    fn the_error_page_of_express_shows_that_an_assertion_has_escaped() {
+        let log = "AssertionError [ERR_ASSERTION]: 'k' is lost\n    at put (/a.js:1:2)\n    \
+            at run (/node_modules/router/layer.js:3:4)\n";
+        let answering = |node: &str, reply: &str| {
+            let history = serde_json::json!({ "node": node, "error": reply }).to_string();
+            check_with_history(Some(log), &history, |_| {}).verdict
+        };
+        let page = "HTTP 500: <title>Error</title><pre>AssertionError [ERR_ASSERTION]: &#39;k";
+
+        assert_eq!(answering("n1", page), Violation);
+        assert_eq!(answering("n2", page), Unknown);
+        assert_eq!(answering("n1", &page.replace("Assertion", "Type")), Unknown);
+        assert_eq!(answering("n1", "HTTP 500: AssertionError [ERR_ASSERTION]: 'k'"), Unknown);
     }
 
     #[test]
