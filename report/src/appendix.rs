@@ -1,6 +1,6 @@
 //! The last sections of the page: faults, node logs, history lines and the scenario.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use results::marks::RunTimes;
 
 use crate::page::Page;
@@ -8,7 +8,7 @@ use crate::records::log_tail;
 use crate::shown::{Lines, Shown, seconds};
 
 impl Page<'_> {
-    pub fn faults(&self) -> Markup {
+    pub fn faults(&self) -> Html {
         let faults = self.activity.shown_faults();
         let omitted = self.activity.faults.len() - faults.len();
         let lost = self.missing.about("faults.jsonl");
@@ -38,7 +38,7 @@ impl Page<'_> {
         }
     }
 
-    pub fn logs(&self) -> Markup {
+    pub fn logs(&self) -> Html {
         let Some((run, manifest)) = self.run else { return html! {} };
         let clock = RunTimes::read(run);
         let mut tails =
@@ -64,7 +64,7 @@ impl Page<'_> {
         }
     }
 
-    pub(crate) fn history_lines(&self) -> Markup {
+    pub(crate) fn history_lines(&self) -> Html {
         html! {
             @if !self.records.is_empty() {
                 details #records .section {
@@ -79,7 +79,7 @@ impl Page<'_> {
         }
     }
 
-    pub fn scenario(&self) -> Markup {
+    pub fn scenario(&self) -> Html {
         let Some((_, manifest)) = self.run else { return html! {} };
         let text = manifest.scenario.to_toml(&[]);
         html! {

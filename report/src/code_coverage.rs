@@ -1,7 +1,7 @@
 //! Code coverage as a tree of packages, files and functions: a section of a run's page, and a
 //! page of its own for a soak.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use results::RunDir;
 use results::code_coverage::{Binary, CodeCoverage, File, Report, Totals};
 
@@ -20,7 +20,7 @@ pub fn page(report: &Report) -> String {
 }
 
 /// Renders the section of a run, which is empty if the run recorded no coverage.
-pub(crate) fn section(run: &RunDir) -> Markup {
+pub(crate) fn section(run: &RunDir) -> Html {
     let content = match CodeCoverage::read(run.path()).map(|coverage| coverage.report()) {
         Ok(None) => return html! {},
         Ok(Some(report)) => content(&report, false),
@@ -29,7 +29,7 @@ pub(crate) fn section(run: &RunDir) -> Markup {
     html! { section #code-coverage { h2 { "Code coverage" } (content) } }
 }
 
-fn content(report: &Report, is_open: bool) -> Markup {
+fn content(report: &Report, is_open: bool) -> Html {
     html! {
         @for remark in report.remarks() { p .warning { (Shown(&remark)) } }
         @for binary in &report.binaries {
@@ -53,7 +53,7 @@ fn content(report: &Report, is_open: bool) -> Markup {
     }
 }
 
-fn never_reached(binary: &Binary) -> Markup {
+fn never_reached(binary: &Binary) -> Html {
     html! {
         table {
             thead { tr { th { "bytes" } th { "functions" } th { "kind" } th { "name" } } }
@@ -64,7 +64,7 @@ fn never_reached(binary: &Binary) -> Markup {
     }
 }
 
-fn summary(name: &str, totals: Totals) -> Markup {
+fn summary(name: &str, totals: Totals) -> Html {
     html! {
         summary .unreached[totals.reached == 0] {
             meter value=(totals.reached) max=(totals.functions) {} " "
@@ -74,7 +74,7 @@ fn summary(name: &str, totals: Totals) -> Markup {
     }
 }
 
-fn functions(file: &File) -> Markup {
+fn functions(file: &File) -> Html {
     let omitted = file.totals.functions - file.listed.len() as u64;
     html! {
         table {
@@ -102,7 +102,7 @@ mod tests {
     fn a_run_has_a_section_only_if_it_has_coverage_and_names_stay_text() {
         let out = tempfile::tempdir().unwrap();
         let run = RunDir::create(out.path(), 0, || 1).unwrap();
-        assert_eq!(section(&run).0, "");
+        assert_eq!(section(&run).into_string(), "");
 
         let name = "<script>\u{1b}";
         let mut coverage = CodeCoverage::default();
@@ -110,13 +110,13 @@ mod tests {
         coverage.add_binary(name, functions.into());
         coverage.add_unsupported(name.to_owned());
         coverage.write(&run).unwrap();
-        for text in [section(&run).0, page(&coverage.report().unwrap())] {
+        for text in [section(&run).into_string(), page(&coverage.report().unwrap())] {
             assert!(!text.contains("<script") && !text.contains('\u{1b}'), "{text}");
             assert!(text.contains("reached 1 of 2 functions (50 %) in 1 run"), "{text}");
             assert!(text.contains(r"never</td><td>64</td><td>7</td><td>&lt;script&gt;\u{1b}"));
         }
 
         std::fs::write(run.path().join(results::code_coverage::FILE_NAME), "damaged").unwrap();
-        assert!(section(&run).0.contains("coverage.json.zst: cannot decompress"));
+        assert!(section(&run).into_string().contains("coverage.json.zst: cannot decompress"));
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::layout;
 use crate::operation::Outcome;
@@ -27,7 +27,7 @@ const CHARS: usize = 48;
 
 /// The diagram. `marked` is the operation that cannot be linearized. With `has_records`, each bar
 /// links to its history line in the page.
-pub fn picture(operations: &[&CitedOp], marked: Option<&CitedOp>, has_records: bool) -> Markup {
+pub fn picture(operations: &[&CitedOp], marked: Option<&CitedOp>, has_records: bool) -> Html {
     let omitted = operations.len().saturating_sub(BARS_MAX);
     let operations = &operations[omitted..];
     let marked = marked_index(operations, marked);
@@ -107,7 +107,7 @@ fn bar(
     (x, end): (usize, usize),
     row: usize,
     has_records: bool,
-) -> Markup {
+) -> Html {
     let y = TOP + row * ROW + (ROW - BAR) / 2;
     let width = end - x;
     let class = match op.outcome {

@@ -2,7 +2,7 @@
 
 use std::f64::consts::TAU;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::shown::{Shown, truncate};
 
@@ -14,7 +14,7 @@ const LABEL_CHARS: usize = 16;
 const MARGIN: f64 = 130.0;
 
 /// The graph and the list of steps. Step n leads from transaction n to its successor.
-pub fn picture(steps: &[String], edges: &[String]) -> Markup {
+pub fn picture(steps: &[String], edges: &[String]) -> Html {
     // The steps after the last edge explain its version orders.
     let count = if edges.is_empty() { steps.len() } else { edges.len() };
     let radius = (count as f64 * 16.0).max(70.0);
@@ -56,7 +56,7 @@ pub fn picture(steps: &[String], edges: &[String]) -> Markup {
 }
 
 /// An arrow, curved so that the two edges of a 2-cycle do not overlap.
-fn arrow(from: (f64, f64), to: (f64, f64), text: &str) -> Markup {
+fn arrow(from: (f64, f64), to: (f64, f64), text: &str) -> Html {
     let (dx, dy) = (to.0 - from.0, to.1 - from.1);
     let length = dx.hypot(dy).max(1.0);
     let (ux, uy) = (dx / length, dy / length);
@@ -91,6 +91,6 @@ mod tests {
     #[test]
     fn a_witness_is_no_node_of_the_cycle() {
         let steps = ["a", "b", "witness"].map(String::from);
-        assert_eq!(picture(&steps, &steps[..2]).0.matches("<circle").count(), 2);
+        assert_eq!(picture(&steps, &steps[..2]).into_string().matches("<circle").count(), 2);
     }
 }

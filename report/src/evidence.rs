@@ -1,7 +1,7 @@
 //! The part of the page below the timeline that has each finding's whole evidence.
 
 use checker::invariants::Invariant;
-use maud::{Markup, html};
+use maud::{Html, html};
 use results::evidence::{Evidence, Examined, Wording, event_times};
 use results::{CheckVerdict, RunDir, RunVerdict};
 use serde_json::Value as Json;
@@ -21,7 +21,7 @@ const COMPARE_HASHES: [Invariant; 4] = [
 
 impl Page<'_> {
     /// The evidence of the finding that the page is open on, and a list of all findings.
-    pub fn evidence(&self) -> Markup {
+    pub fn evidence(&self) -> Html {
         let violated =
             self.verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Violation);
         html! {
@@ -39,7 +39,7 @@ impl Page<'_> {
         }
     }
 
-    fn all_findings(&self) -> Markup {
+    fn all_findings(&self) -> Html {
         html! {
             section #findings {
                 h2 { "All findings" }
@@ -60,7 +60,7 @@ impl Page<'_> {
         }
     }
 
-    fn evidence_of(&self, Told { check, story, .. }: &Told) -> Markup {
+    fn evidence_of(&self, Told { check, story, .. }: &Told) -> Html {
         let (cited, evidence) = (self.cited(check), Evidence::of(check));
         let sentences = Vec::from_iter(evidence.operations.iter().chain(&evidence.events));
         let has_more = !story.wording.paragraph().contains(&check.detail())
@@ -98,7 +98,7 @@ impl Page<'_> {
     }
 
     /// The writes that power loss discarded before the first violation.
-    fn lost_writes(&self) -> Markup {
+    fn lost_writes(&self) -> Html {
         let Some(summary) = self.verdict.stats.get(results::power_loss::KEY) else {
             return html! {};
         };
@@ -112,7 +112,7 @@ impl Page<'_> {
     }
 
     /// Lists the latest faults that were injected at code sites before the first violation.
-    fn stalls(&self) -> Markup {
+    fn stalls(&self) -> Html {
         let Some(Json::Array(stalls)) = self.verdict.stats.get(RunVerdict::SITES) else {
             return html! {};
         };
@@ -125,7 +125,7 @@ impl Page<'_> {
 }
 
 /// The trace events around a finding, with their times.
-fn around(run: &RunDir, evidence: &Evidence) -> Markup {
+fn around(run: &RunDir, evidence: &Evidence) -> Html {
     let times = event_times(run, &Vec::from_iter(evidence.around_places.iter().flatten().cloned()));
     let event = |(at, sentence)| {
         let place = evidence.around_places.get(at).and_then(Option::as_ref);

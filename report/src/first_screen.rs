@@ -1,6 +1,6 @@
 //! The top of the page: the story of one finding, or else the verdict and what it leaves out.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use results::evidence::sentence;
 use results::{CheckVerdict, Overall};
 
@@ -14,7 +14,7 @@ use crate::untested;
 const LONG_HEADLINE_BYTES: usize = 300;
 
 impl Page<'_> {
-    pub fn top(&self) -> Markup {
+    pub fn top(&self) -> Html {
         let verdict = self.verdict;
         html! {
             header {
@@ -44,7 +44,7 @@ impl Page<'_> {
     }
 
     /// What came before a finding, and how many came after it.
-    fn neighbours(&self, at: usize) -> Markup {
+    fn neighbours(&self, at: usize) -> Html {
         let Told { anchor, story, .. } = &self.told[0];
         let others = self.findings.len() - 1;
         html! {
@@ -64,7 +64,7 @@ impl Page<'_> {
         }
     }
 
-    fn untested(&self) -> Markup {
+    fn untested(&self) -> Html {
         let lines = untested::lines(self.verdict, self.run.map(|(_, manifest)| manifest));
         html! {
             @if !lines.is_empty() {
@@ -100,7 +100,7 @@ impl Page<'_> {
     }
 }
 
-fn story(story: &Story) -> Markup {
+fn story(story: &Story) -> Html {
     let Story { wording, rule, advice, steps, .. } = story;
     let hints = Vec::from_iter(rule.iter().chain(advice).cloned().chain(story.omission()));
     let is_long = wording.summary.len() > LONG_HEADLINE_BYTES;

@@ -9,7 +9,7 @@ pub mod markdown;
 pub mod runs;
 pub mod soaks;
 
-use maud::{DOCTYPE, Markup, PreEscaped, Render, html};
+use maud::{DOCTYPE, Html, ToHtml, html};
 
 use crate::shown::Shown;
 
@@ -22,9 +22,9 @@ pub struct Link {
     pub address: String,
 }
 
-impl Render for Link {
-    fn render(&self) -> Markup {
-        html! { a href=(self.address) { (Shown(&self.name)) } }
+impl ToHtml for Link {
+    fn append_html_to(&self, output: &mut maud::Output) {
+        output.push(html! { a href=(self.address) { (Shown(&self.name)) } });
     }
 }
 
@@ -38,7 +38,7 @@ pub struct Content {
 }
 
 impl Content {
-    fn new(title: &str, body: Markup) -> Content {
+    fn new(title: &str, body: Html) -> Content {
         Content { title: title.to_owned(), body: body.into_string() }
     }
 
@@ -49,7 +49,7 @@ impl Content {
 }
 
 /// A run's verdict or a soak's outcome, in its colour.
-fn badge(result: &str) -> Markup {
+fn badge(result: &str) -> Html {
     let class = match result {
         "valid" | "passed" => "valid",
         "violation" | "failed" => "violation",
@@ -59,7 +59,7 @@ fn badge(result: &str) -> Markup {
 }
 
 /// Names and their values. Empty values are omitted.
-fn facts(facts: &[(&str, String)]) -> Markup {
+fn facts(facts: &[(&str, String)]) -> Html {
     html! {
         dl .facts {
             @for (name, value) in facts.iter().filter(|(_, value)| !value.is_empty()) {
@@ -70,11 +70,11 @@ fn facts(facts: &[(&str, String)]) -> Markup {
 }
 
 /// A self-contained page without scripts.
-pub(crate) fn document(title: &str, content: &Markup) -> String {
+pub(crate) fn document(title: &str, content: &Html) -> String {
     document_with_head(title, &html! {}, content)
 }
 
-fn document_with_head(title: &str, head: &Markup, content: &Markup) -> String {
+fn document_with_head(title: &str, head: &Html, content: &Html) -> String {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -83,7 +83,7 @@ fn document_with_head(title: &str, head: &Markup, content: &Markup) -> String {
                 (head)
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 title { (Shown(title)) }
-                style { (PreEscaped(crate::STYLE)) }
+                style { (Html::from_already_escaped_const(crate::STYLE)) }
             }
             body { main { (content) } }
         }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use checker::invariants::Focus;
-use maud::{Markup, html};
+use maud::{Html, html};
 use protocol::NodeId;
 use protocol::trace::ChainHash;
 use results::evidence::Evidence;
@@ -78,7 +78,7 @@ pub fn page(verdict: &RunVerdict, pictures: &[Picture]) -> String {
     document("Raft logs · whitewater", &content)
 }
 
-fn section(picture: &Picture) -> Markup {
+fn section(picture: &Picture) -> Html {
     html! {
         @if let Some(check) = &picture.finding {
             h2 { (Shown(&check.name)) }
@@ -98,13 +98,13 @@ fn section(picture: &Picture) -> Markup {
     }
 }
 
-fn header(title: &str, columns: &BTreeSet<u64>, marked: Option<u64>) -> Markup {
+fn header(title: &str, columns: &BTreeSet<u64>, marked: Option<u64>) -> Html {
     html! {
         tr { th { (title) } @for &column in columns { th .focus[marked == Some(column)] { (column) } } }
     }
 }
 
-fn logs(picture: &Picture) -> Markup {
+fn logs(picture: &Picture) -> Html {
     let indexes = picture.logs.iter().flat_map(|it| it.entries.keys().copied()).collect();
     html! {
         table .grid {
@@ -127,7 +127,7 @@ fn logs(picture: &Picture) -> Markup {
     }
 }
 
-fn terms(picture: &Picture) -> Markup {
+fn terms(picture: &Picture) -> Html {
     let all = picture.terms.values().flat_map(|it| it.keys().copied()).collect();
     html! {
         table .grid {
@@ -142,7 +142,7 @@ fn terms(picture: &Picture) -> Markup {
     }
 }
 
-fn cell(term: &Term) -> Markup {
+fn cell(term: &Term) -> Html {
     html! {
         @for vote in &term.votes { div { "→ " (Shown(vote.as_str())) } }
         @if term.votes.is_empty() { div { "–" } }

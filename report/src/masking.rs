@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use base64::Engine as _;
 use flate2::read::GzDecoder;
-use maud::Render as _;
+use maud::ToHtml as _;
 
 use crate::packed::Packer;
 
@@ -58,7 +58,7 @@ pub fn replaced(text: &str, ranges: Vec<Range<usize>>, replacement: &str) -> Str
 fn masked_markup(markup: &str, find: Find<'_>, replacement: &str) -> String {
     let mut found = find(markup.as_bytes());
     let assets = crate::page::SCRIPTS.into_iter().chain([crate::STYLE]);
-    for asset in assets.flat_map(|it| [it.to_owned(), it.render().into_string()]) {
+    for asset in assets.flat_map(|it| [it.to_owned(), it.to_html().into_string()]) {
         for (start, _) in markup.match_indices(&asset) {
             found.retain(|it| !(start..start + asset.len()).contains(&it.start));
         }
@@ -106,7 +106,7 @@ mod tests {
             packer.bytes(operation.as_bytes());
             let script = crate::page::SCRIPTS[1];
             let inner = format!("<p>{text}</p>{script}<script>{}</script>", packer.finish());
-            inner.render().into_string() + &inner
+            inner.to_html().into_string() + &inner
         };
         let find = |text: &[u8]| {
             let starts = (0..text.len()).filter(|at| text[*at..].starts_with(b"length"));

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use results::marks::RunTimes;
 use results::timeline::merged::{self, Entry, Filter, Kind};
 use results::{RunDir, RunManifest};
@@ -37,7 +37,7 @@ pub fn section(
     finding_time: u64,
     check: &str,
     others: &[Command],
-) -> Markup {
+) -> Html {
     let clock = RunTimes::read(run);
     let times = finding_time.saturating_sub(BEFORE_NS)..=finding_time.saturating_add(AFTER_NS);
     // The script leads to this section only for times of which it omits no line.
@@ -84,10 +84,10 @@ pub fn section(
     }
 }
 
-fn line(entry: &Entry) -> Markup {
+fn line(entry: &Entry) -> Html {
     html! {
         li data-kind=(entry.kind.name()) data-t=[entry.time] {
-            time { @if entry.approximate { "~" } (entry.time.map(seconds).unwrap_or_default()) }
+            time { @if entry.approximate { "~" } (entry.time.map_or_default(seconds)) }
             b { @if let Some(node) = &entry.node { (truncate(node.as_str(), LINE_CHARS)) } }
             i { (entry.kind.name()) }
             span { (truncate(&entry.text.replace('\t', "    "), LINE_CHARS)) }

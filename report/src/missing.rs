@@ -1,6 +1,6 @@
 //! Missing and truncated files of a run, and their effect on the page.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use results::checkpoints::{Lengths, name_within};
 use results::{RunDir, RunVerdict, compressed};
 
@@ -69,7 +69,7 @@ impl Missing {
     }
 
     /// The list for the top of the page.
-    pub fn list(&self) -> Markup {
+    pub fn list(&self) -> Html {
         html! {
             @if !self.0.is_empty() {
                 div .warning #missing {
@@ -86,7 +86,7 @@ impl Missing {
     }
 
     /// A warning for a section that depends on these files.
-    pub fn note(&self, names: &[&str]) -> Markup {
+    pub fn note(&self, names: &[&str]) -> Html {
         html! {
             @for problem in names.iter().filter_map(|name| self.about(name)) {
                 p .warning { "This part is not complete: " (Shown(problem)) "." }

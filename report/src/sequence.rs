@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use results::manifest::RunManifest;
 use results::marks::RunTimes;
 use results::message_log::{self, Fate, MessageRecord};
@@ -35,7 +35,7 @@ struct Line {
 #[derive(Debug, Default)]
 pub(crate) struct Diagram {
     /// `None` if nothing was recorded.
-    pub markup: Option<Markup>,
+    pub markup: Option<Html>,
     /// Whether the message log is truncated before the diagram's end.
     pub is_truncated: bool,
 }
@@ -53,8 +53,7 @@ pub fn diagram(
     let column = |name: &str| nodes.iter().position(|node| *node == name).unwrap_or(clients);
 
     let last = message_log::last_until(&run.messages(), until, MESSAGES_MAX);
-    let (messages, is_truncated) =
-        last.map(|last| (last.messages, last.is_cut)).unwrap_or_default();
+    let (messages, is_truncated) = last.map_or_default(|last| (last.messages, last.is_cut));
     let first = messages.first().map(|message| message.time);
     let from = first.unwrap_or_else(|| until.saturating_sub(DEFAULT_LENGTH_NS));
 
@@ -162,7 +161,7 @@ fn is_routine(message: &MessageRecord) -> bool {
     is_usual && !is_refusal
 }
 
-fn drawing(line: &Line, width: usize) -> Markup {
+fn drawing(line: &Line, width: usize) -> Html {
     let middle = |column: usize| column * COLUMN + COLUMN / 2;
     html! {
         svg viewBox=(format!("0 0 {width} 16")) preserveAspectRatio="none" aria-hidden="true" {

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use maud::{Markup, PreEscaped, Render, html};
+use maud::{Html, ToHtml, html};
 use results::is_control;
 
 /// The bytes that are kept from the start and the end of a long text.
@@ -12,9 +12,9 @@ const KEPT_BYTES: [usize; 2] = [2_000, 1_000];
 #[derive(Clone, Copy, Debug)]
 pub struct Shown<'a>(pub &'a str);
 
-impl Render for Shown<'_> {
-    fn render_to(&self, buffer: &mut String) {
-        plain(self.0).as_ref().render_to(buffer);
+impl ToHtml for Shown<'_> {
+    fn append_html_to(&self, output: &mut maud::Output) {
+        plain(self.0).as_ref().append_html_to(output);
     }
 }
 
@@ -24,21 +24,21 @@ pub struct Lines<'a>(pub &'a str);
 
 const LINES_MAX: usize = 2_000;
 
-impl Render for Lines<'_> {
-    fn render_to(&self, buffer: &mut String) {
+impl ToHtml for Lines<'_> {
+    fn append_html_to(&self, output: &mut maud::Output) {
         for line in self.0.lines().take(LINES_MAX) {
-            Shown(&line.replace('\t', "    ")).render_to(buffer);
-            buffer.push('\n');
+            Shown(&line.replace('\t', "    ")).append_html_to(output);
+            output.push('\n');
         }
         let omitted = self.0.lines().skip(LINES_MAX).count();
         if omitted > 0 {
-            buffer.push_str(&format!("… {omitted} lines are left out …"));
+            output.push(format_args!("… {omitted} lines are left out …"));
         }
     }
 }
 
 /// A section that shows only its title, until the reader opens it.
-pub fn folded(title: &str, content: &Markup) -> Markup {
+pub fn folded(title: &str, content: &Html) -> Html {
     html! { details .section { summary { h2 { (title) } } (content) } }
 }
 
@@ -79,9 +79,9 @@ pub fn truncate(text: &str, count: usize) -> Cow<'_, str> {
 }
 
 /// JSON for a `script` element. `<` is escaped as `\u003c`, so that no value can close the element.
-pub fn json(value: &impl serde::Serialize) -> PreEscaped<String> {
+pub fn json(value: &impl serde::Serialize) -> Html {
     let text = serde_json::to_string(value).expect("the page's data has string keys");
-    PreEscaped(text.replace('<', r"\u003c"))
+    Html::from_already_escaped(text.replace('<', r"\u003c"))
 }
 
 /// Formats nanoseconds as seconds.
@@ -101,8 +101,8 @@ mod tests {
         let page = html! { p title=(Shown(hostile)) { (Shown(hostile)) } }.into_string();
         assert_eq!(page.matches('<').count(), 2, "{page}");
         assert!(!page.contains(['\u{1b}', '\u{202e}', '\0']), "{page}");
-        assert!(!json(&hostile).0.contains('<'));
-        assert_eq!(serde_json::from_str::<String>(&json(&hostile).0).unwrap(), hostile);
+        assert!(!json(&hostile).into_string().contains('<'));
+        assert_eq!(serde_json::from_str::<String>(&json(&hostile).into_string()).unwrap(), hostile);
     }
 
     #[test]

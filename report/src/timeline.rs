@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use results::marks::RunTimes;
 use serde_json::{Value as Json, json};
 
@@ -92,7 +92,7 @@ impl Page<'_> {
     }
 
     /// The kinds of bars that the timeline has, by their classes in the style sheet.
-    fn legend(&self, overview: &Overview) -> Markup {
+    fn legend(&self, overview: &Overview) -> Html {
         let nodes = self.shown_nodes(overview);
         let has_cited = self.told.iter().any(|it| !self.cited(&it.check).is_empty());
         let kinds = [
@@ -113,7 +113,7 @@ impl Page<'_> {
         }
     }
 
-    pub fn timeline(&self) -> Markup {
+    pub fn timeline(&self) -> Html {
         html! {
             section aria-label="Timeline" {
                 (self.missing.note(&["history.jsonl", "faults.jsonl"]))

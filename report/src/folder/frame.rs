@@ -1,6 +1,6 @@
 //! The frame of every served page: the links back, the viewer's styles, and its scripts.
 
-use maud::{PreEscaped, html};
+use maud::{Html, html};
 
 use super::{Content, Link, document_with_head};
 
@@ -24,8 +24,8 @@ pub fn page(content: &Content, trail: &[Link]) -> String {
         link rel="icon" href="data:,";
     };
     let body = html! {
-        div .viewer { (PreEscaped(&content.body)) }
-        script nonce=(nonce.as_str()) { (PreEscaped(COPY_SCRIPT)) }
+        div .viewer { (Html::from_already_escaped(content.body.clone())) }
+        script nonce=(nonce.as_str()) { (Html::from_already_escaped_const(COPY_SCRIPT)) }
     };
     let page = document_with_head(&format!("{} · whitewater", content.title), &head, &body);
     with_trail(&page, trail)
@@ -34,7 +34,7 @@ pub fn page(content: &Content, trail: &[Link]) -> String {
 /// Adds the links back to a finished page.
 pub fn with_trail(page: &str, trail: &[Link]) -> String {
     let added = html! {
-        style { (PreEscaped(STYLE)) }
+        style { (Html::from_already_escaped_const(STYLE)) }
         @if !trail.is_empty() {
             nav .trail aria-label="Back" { @for link in trail { span { (link) } } }
         }
@@ -52,7 +52,7 @@ pub fn with_refresh(report: &str, interval_s: Option<u32>) -> String {
                 " Refresh every " (seconds) " s"
             }
         }
-        script nonce=[nonce_of(report)] { (PreEscaped(LIVE_SCRIPT)) }
+        script nonce=[nonce_of(report)] { (Html::from_already_escaped_const(LIVE_SCRIPT)) }
     };
     at_top(report, &added.into_string())
 }

@@ -3,7 +3,7 @@
 //! These files quote the system under test, so no markup of theirs reaches the page. Raw HTML,
 //! images and links to anything but a page of the viewer are shown as text.
 
-use maud::{Markup, PreEscaped, Render, html};
+use maud::{Html, ToHtml, html};
 use pulldown_cmark::{CodeBlockKind, Event, Options, Parser, Tag, TagEnd};
 
 use super::Content;
@@ -29,21 +29,21 @@ pub fn content(title: &str, source: &str, resolve: Resolve<'_>) -> Content {
     Content::new(title, body)
 }
 
-fn rendered(source: &str, resolve: Resolve<'_>) -> Markup {
+fn rendered(source: &str, resolve: Resolve<'_>) -> Html {
     let mut sanitiser = Sanitiser { resolve, link_ends: Vec::new(), open_folds: 0 };
     let mut parser = Parser::new_ext(source, Options::ENABLE_TABLES);
     let events = std::iter::from_fn(|| Some(sanitiser.event(parser.next()?, &mut parser)));
 
     let mut out = String::new();
     pulldown_cmark::html::push_html(&mut out, events);
-    PreEscaped(out + &"</details>".repeat(sanitiser.open_folds))
+    Html::from_already_escaped(out + &"</details>".repeat(sanitiser.open_folds))
 }
 
 /// Replaces the events that could carry markup or a URL.
 struct Sanitiser<'a> {
     resolve: Resolve<'a>,
     /// What ends each open link or image.
-    link_ends: Vec<Markup>,
+    link_ends: Vec<Html>,
     open_folds: usize,
 }
 
@@ -51,7 +51,7 @@ impl Sanitiser<'_> {
     /// The replacement of an event. It takes the content of a block from `rest`.
     fn event<'a>(&mut self, event: Event<'a>, rest: &mut Parser<'a>) -> Event<'a> {
         let markup = match event {
-            Event::Text(text) => printable(&text).render(),
+            Event::Text(text) => printable(&text).to_html(),
             Event::Code(text) => code_span(&text),
             Event::Start(Tag::CodeBlock(kind)) => code_block(&kind, &block_text(rest)),
             Event::Start(Tag::HtmlBlock) => {
@@ -59,11 +59,14 @@ impl Sanitiser<'_> {
             }
             // A table's cell has no other way to break a line.
             Event::InlineHtml(tag) if &*tag == "<br>" => html! { br; },
-            Event::InlineHtml(text) | Event::Html(text) => printable(&text).render(),
+            Event::InlineHtml(text) | Event::Html(text) => printable(&text).to_html(),
             Event::Start(Tag::Link { dest_url, .. }) => match (self.resolve)(&dest_url) {
                 Some(address) => {
-                    self.link_ends.push(PreEscaped("</a>".to_owned()));
-                    PreEscaped(format!("<a href=\"{}\">", address.render().into_string()))
+                    self.link_ends.push(Html::from_already_escaped_const("</a>"));
+                    Html::from_already_escaped(format!(
+                        "<a href=\"{}\">",
+                        address.to_html().into_string()
+                    ))
                 }
                 None => self.inert_link(&dest_url),
             },
@@ -75,22 +78,22 @@ impl Sanitiser<'_> {
     }
 
     /// Leaves a link's text as it is, and follows it with the destination.
-    fn inert_link(&mut self, destination: &str) -> Markup {
+    fn inert_link(&mut self, destination: &str) -> Html {
         self.link_ends.push(html! { " (" (Shown(destination)) ")" });
         html! {}
     }
 
     /// A line of raw HTML is text, unless it begins or ends a fold as our own reports write it.
-    fn html_line(&mut self, line: &str) -> Markup {
+    fn html_line(&mut self, line: &str) -> Html {
         let title = line.strip_prefix("<details><summary>");
         match title.and_then(|it| it.strip_suffix("</summary>")) {
             Some(title) => {
                 self.open_folds += 1;
-                html! { (PreEscaped("<details>")) summary { (Shown(title)) } }
+                html! { (Html::from_already_escaped_const("<details>")) summary { (Shown(title)) } }
             }
             None if line == "</details>" && self.open_folds > 0 => {
                 self.open_folds -= 1;
-                PreEscaped("</details>".to_owned())
+                Html::from_already_escaped_const("</details>")
             }
             None => html! { p { (printable(line)) } },
         }
@@ -106,14 +109,14 @@ fn block_text(rest: &mut Parser<'_>) -> String {
     parts.collect()
 }
 
-fn code_span(text: &str) -> Markup {
+fn code_span(text: &str) -> Html {
     match COMMANDS.iter().any(|start| text.starts_with(start)) {
         true => html! { code .command tabindex="0" { (printable(text)) } },
         false => html! { code { (printable(text)) } },
     }
 }
 
-fn code_block(kind: &CodeBlockKind<'_>, text: &str) -> Markup {
+fn code_block(kind: &CodeBlockKind<'_>, text: &str) -> Html {
     let language = match kind {
         CodeBlockKind::Fenced(language) => &**language,
         CodeBlockKind::Indented => "",

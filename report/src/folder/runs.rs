@@ -1,6 +1,6 @@
 //! The list of runs with its search form, and the page of a run that was not kept.
 
-use maud::{Markup, Render, html};
+use maud::{Html, ToHtml, html};
 
 use super::{Content, Link, badge, facts};
 use crate::shown::{Shown, truncate};
@@ -90,9 +90,9 @@ pub struct List {
     pub next: Option<String>,
 }
 
-impl Render for List {
-    fn render(&self) -> Markup {
-        html! {
+impl ToHtml for List {
+    fn append_html_to(&self, output: &mut maud::Output) {
+        output.push(html! {
             h2 #(ID) { "Runs" }
             form .search role="search" action=(self.address) {
                 @for field in &self.fields { (field) }
@@ -111,12 +111,12 @@ impl Render for List {
                 @if let Some(previous) = &self.previous { a href=(previous) rel="prev" { "previous page" } }
                 @if let Some(next) = &self.next { a href=(next) rel="next" { "next page" } }
             }
-        }
+        });
     }
 }
 
 impl List {
-    fn row(&self, run: &Run) -> Markup {
+    fn row(&self, run: &Run) -> Html {
         html! {
             tr {
                 td .short {
@@ -137,10 +137,10 @@ impl List {
     }
 }
 
-impl Render for Field {
-    fn render(&self) -> Markup {
+impl ToHtml for Field {
+    fn append_html_to(&self, output: &mut maud::Output) {
         let Field { name, label, value, input } = self;
-        html! {
+        output.push(html! {
             label .wide[matches!(input, Input::Suggested(_))] {
                 (label) " "
                 @match input {
@@ -160,23 +160,25 @@ impl Render for Field {
                     }
                 }
             }
-        }
+        });
     }
 }
 
-impl Render for Heading {
-    fn render(&self) -> Markup {
+impl ToHtml for Heading {
+    fn append_html_to(&self, output: &mut maud::Output) {
         let (order, sign) = match self.is_descending {
             None => (None, ""),
             Some(false) => (Some("ascending"), " ▲"),
             Some(true) => (Some("descending"), " ▼"),
         };
-        html! { th .short aria-sort=[order] { a href=(self.address) { (self.name) } (sign) } }
+        output.push(
+            html! { th .short aria-sort=[order] { a href=(self.address) { (self.name) } (sign) } },
+        );
     }
 }
 
 /// Links to the runs that have no verdict yet.
-pub(super) fn in_progress(runs: &[Link]) -> Markup {
+pub(super) fn in_progress(runs: &[Link]) -> Html {
     html! {
         @if !runs.is_empty() {
             h2 { "In progress" }

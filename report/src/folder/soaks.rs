@@ -1,6 +1,6 @@
 //! The front page, the list of soaks, and the page of a soak.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::runs::{List, in_progress};
 use super::{Content, Link, badge, facts};
@@ -123,7 +123,7 @@ impl SoakPage {
         Content::new(&soak.link.name, body)
     }
 
-    fn causes(&self) -> Markup {
+    fn causes(&self) -> Html {
         let compared = if self.has_base { "compared with the base" } else { "since earlier soaks" };
         html! {
             table #causes .labelled {
@@ -145,14 +145,14 @@ impl SoakPage {
     }
 }
 
-fn outcome(soak: &Soak) -> Markup {
+fn outcome(soak: &Soak) -> Html {
     html! {
         (badge(soak.outcome.as_deref().unwrap_or("no report")))
         @if soak.outcome.is_some() && !soak.has_ended { " " span .hint { "so far" } }
     }
 }
 
-fn table(soaks: &[Soak]) -> Markup {
+fn table(soaks: &[Soak]) -> Html {
     html! {
         table #soaks .labelled {
             thead { tr { @for name in ["outcome", "began (UTC)", "soak", "runs", "violations", "failures"] { th { (name) } } } }
