@@ -47,8 +47,8 @@ pub struct Arguments {
     #[arg(long, help_heading = "Seeds", value_parser = clap::value_parser!(u32).range(1..=1000))]
     #[arg(hide_short_help = true)]
     jobs: Option<u32>,
-    /// Run the scenarios in DIR as regression tests. A scenario or --seed, if given, runs afterwards
-    /// [default DIR: results/corpus].
+    /// Run the scenarios in DIR, or one file, as regression tests. A scenario or --seed, if given, runs
+    /// afterwards [default DIR: results/corpus].
     #[arg(long, value_name = "DIR", num_args = 0..=1, default_missing_value = DEFAULT_DIR)]
     #[arg(help_heading = "Seeds")]
     regressions: Option<PathBuf>,

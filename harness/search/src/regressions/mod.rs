@@ -76,15 +76,20 @@ pub struct RegressionTest {
     expected: Signature,
 }
 
-/// Reads the regression tests in a directory, sorted by name.
+/// Reads the regression tests in a directory, sorted by name, or the one in a file.
 ///
 /// # Errors
 /// The directory has no scenario, or one is invalid or lacks its seed or expected result.
 pub fn read(folder: &Path) -> Result<Vec<RegressionTest>, UsageError> {
     let fail =
         |why: String| UsageError(format!("regression tests in {}: {why}", results::shown(folder)));
-    let entries = std::fs::read_dir(folder).map_err(|error| fail(error.to_string()))?;
-    let mut paths: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
+    let mut paths: Vec<PathBuf> = match folder.is_file() {
+        true => vec![folder.to_owned()],
+        false => {
+            let entries = std::fs::read_dir(folder).map_err(|error| fail(error.to_string()))?;
+            entries.flatten().map(|entry| entry.path()).collect()
+        }
+    };
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "toml"));
     paths.sort();
     if paths.is_empty() {
@@ -250,6 +255,7 @@ mod tests {
         assert_eq!(read(folder.path()).unwrap()[0].scenario.mark, Some(Mark::MustStayFixed));
         write("seed = 1\n[expect]\nviolation = \"liveness\"\n");
         assert_eq!(read(folder.path()).unwrap()[0].name, "a");
+        assert_eq!(read(&folder.path().join("a.toml")).unwrap()[0].name, "a");
         write("seed = 1\n[expect]\nviolation = 'log-alarms'\nsignature = 'crash: gap 7'\n");
         assert_eq!(read(folder.path()).unwrap()[0].expected.to_string(), "crash: gap #");
         write("seed = 1\n[expect]\nviolation = 'liveness'\nsignature = 'crash: gap'\n");

@@ -32,6 +32,9 @@ const SEEDS_WITHOUT_EVIDENCE: u32 = 8;
 const SEEDS_WITHOUT_HOPE: u32 = 40;
 /// A test gives up after this many runs for each decided run that it needs.
 const ATTEMPTS_PER_RUN: u32 = 4;
+/// A test that must fail gives up after this multiple of the passes that show a fix. Whatever its
+/// measured rate, chance then makes it miss its bug about once in 10,000 tries, and not once in 300.
+const MUST_FAIL_FACTOR: u32 = 3;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 pub struct Series<'a> {
@@ -187,8 +190,12 @@ impl Series<'_> {
         before: Option<Measurement>,
         results: VariationResults,
     ) -> VariationResults {
+        let must_fail = self.case.scenario.mark != Some(Mark::MustStayFixed);
+        let factor = if must_fail && before.is_some() { MUST_FAIL_FACTOR } else { 1 };
         let attempts = match before {
-            Some(_) => needed(before).map_or(SEEDS_WITHOUT_HOPE, |it| it * ATTEMPTS_PER_RUN),
+            Some(_) => {
+                needed(before).map_or(SEEDS_WITHOUT_HOPE, |it| it * factor * ATTEMPTS_PER_RUN)
+            }
             None => SEEDS_WITHOUT_EVIDENCE,
         };
         let should_stop = &|| self.is_late();
@@ -198,7 +205,9 @@ impl Series<'_> {
         let mut shown: Option<Instant> = None;
         let goes_on = |results: &VariationResults| {
             let Recurrence { presence, now, needed, .. } = results.recurrence(before);
-            let goes_on = self.is_open(results) && presence == Presence::Undecided;
+            let needed = needed.map(|it| it * factor);
+            let lacks_passes = presence == Presence::Undecided || needed > Some(now.runs);
+            let goes_on = self.is_open(results) && lacks_passes;
             if goes_on && shown.is_none_or(|it| it.elapsed() >= PROGRESS_INTERVAL) {
                 shown = Some(Instant::now());
                 let all = before.and(needed).unwrap_or(attempts + 1);
