@@ -156,10 +156,10 @@ fn crowds() {
                         stream.push(event).expect("the simulation makes histories");
                     }
                     let found = (stream.finish(), expected);
-                    assert!(matches!(
+                    std::assert_matches!(
                         found,
                         (Ok(Verdict::Valid(_)), "valid") | (Ok(Verdict::Violation(_)), "violation")
-                    ));
+                    );
                 },
             );
             corrupt_last_read(&mut events);
@@ -203,7 +203,7 @@ fn answers() {
     let mut sink = |order| orders.push(order);
     let budget = Budget::unlimited();
     let valid = checker::linearize(&history, &spec, &Method::ALL, &budget, &mut sink);
-    assert!(matches!(valid, Ok(Verdict::Valid(_))));
+    std::assert_matches!(valid, Ok(Verdict::Valid(_)));
     measure(
         "answer/verify-linearization",
         || &history,

@@ -150,7 +150,7 @@ impl Value {
         match self {
             Value::Text(text) => Some(text),
             Value::Other(text) => {
-                let name = text.strip_prefix(':').unwrap_or(text);
+                let name = text.trim_prefix(':');
                 name.starts_with(|first: char| first.is_alphabetic()).then_some(name)
             }
             _ => None,
@@ -186,9 +186,9 @@ impl Value {
                 scalar => scalar.to_string(),
             };
             // Strip EDN's `M` and `N` suffixes, and a trailing `.0`.
-            let number = text.strip_suffix(['M', 'N']).unwrap_or(&text);
+            let number = text.trim_suffix(['M', 'N']);
             Some(match number.parse::<f64>() {
-                Ok(_) => number.strip_suffix(".0").unwrap_or(number).to_owned(),
+                Ok(_) => number.trim_suffix(".0").to_owned(),
                 Err(_) if text == "null" => "nil".to_owned(),
                 Err(_) => text,
             })

@@ -55,10 +55,7 @@ fn compile_sdk_library(out: &Path) -> io::Result<()> {
     ]);
     #[expect(clippy::disallowed_methods, reason = "a build script has no traced runs")]
     let status = compiler.arg(out.join("libvoidstar.so")).status()?;
-    status
-        .success()
-        .then_some(())
-        .ok_or_else(|| io::Error::other(format!("cannot compile {SOURCE}")))
+    status.success().ok_or_else(|| io::Error::other(format!("cannot compile {SOURCE}")))
 }
 
 /// A directory's entries, sorted by name.

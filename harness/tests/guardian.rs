@@ -132,7 +132,7 @@ impl Scene {
         match Guardian::spawn(options).await {
             Ok((guardian, mut events)) => {
                 let ready = next(&mut events).await;
-                assert!(matches!(ready, GuardianEvent::Ready { mode: is, .. } if is == mode));
+                std::assert_matches!(ready, GuardianEvent::Ready { mode: is, .. } if is == mode);
                 Some(Scene { guardian, events, sandbox: Sandbox::new(name, mode) })
             }
             Err(GuardianError::Refused { mode: Mode::Namespace, why }) => {
@@ -183,7 +183,7 @@ impl Scene {
         while let Some(event) = until_closed(&mut self.events).await {
             last.push(event);
         }
-        assert!(matches!(last.last(), Some(GuardianEvent::Finished { .. })), "{last:?}");
+        std::assert_matches!(last.last(), Some(GuardianEvent::Finished { .. }), "{last:?}");
         assert!(marked(&self.sandbox.mark).is_empty(), "the guardian left something behind");
         last
     }
@@ -225,15 +225,14 @@ async fn every_signal_has_its_evidence() {
         for _ in 0..2 {
             scene.signal(0, NodeSignal::Continue);
             let event = scene.next().await;
-            assert!(
-                matches!(event, GuardianEvent::Continued { state, by_us: true, .. } if state != 'T'),
+            std::assert_matches!(event, GuardianEvent::Continued { state, by_us: true, .. } if state != 'T',
                 "{mode}: {event:?}"
             );
         }
         wait_until("both run", || scene.states().iter().all(|&state| state != 'T'));
 
         scene.signal(0, NodeSignal::Stop);
-        assert!(matches!(scene.next().await, GuardianEvent::Stopped { by_us: true, .. }));
+        std::assert_matches!(scene.next().await, GuardianEvent::Stopped { by_us: true, .. });
         scene.signal(0, NodeSignal::Kill);
         let exited = scene.exited().await;
         assert_eq!((exited.status, exited.by_us), (KILLED, true), "{mode}");
@@ -283,9 +282,9 @@ async fn external_exits_and_signals_are_not_attributed_to_the_guardian() {
 
         let pid = scene.start(scene.sandbox.misbehaving(2, "well")).await;
         kill(Pid::from_raw(pid), Signal::SIGSTOP).unwrap();
-        assert!(matches!(scene.next().await, GuardianEvent::Stopped { by_us: false, .. }));
+        std::assert_matches!(scene.next().await, GuardianEvent::Stopped { by_us: false, .. });
         kill(Pid::from_raw(pid), Signal::SIGCONT).unwrap();
-        assert!(matches!(scene.next().await, GuardianEvent::Continued { by_us: false, .. }));
+        std::assert_matches!(scene.next().await, GuardianEvent::Continued { by_us: false, .. });
 
         // A real-time signal, which has no name, kills the node.
         // SAFETY: kill takes no pointers.
@@ -325,10 +324,10 @@ async fn every_signal_reaches_an_orphan_with_its_own_session_and_environment() {
         let all = || descendants_of(reaper).into_iter().filter(Process::is_alive);
 
         scene.signal(0, NodeSignal::Stop);
-        assert!(matches!(scene.next().await, GuardianEvent::Stopped { descendants: 1.., .. }));
+        std::assert_matches!(scene.next().await, GuardianEvent::Stopped { descendants: 1.., .. });
         assert!(all().all(|it| matches!(it.state, 'T' | 'D')), "{mode}");
         scene.signal(0, NodeSignal::Continue);
-        assert!(matches!(scene.next().await, GuardianEvent::Continued { .. }));
+        std::assert_matches!(scene.next().await, GuardianEvent::Continued { .. });
         assert!(all().all(|it| it.state != 'T'), "{mode}");
 
         let before = Vec::from_iter(all());
@@ -363,9 +362,9 @@ async fn a_parent_never_sees_its_child_paused() {
 
     for _ in 0..20 {
         scene.signal(0, NodeSignal::Stop);
-        assert!(matches!(scene.next().await, GuardianEvent::Stopped { by_us: true, .. }));
+        std::assert_matches!(scene.next().await, GuardianEvent::Stopped { by_us: true, .. });
         scene.signal(0, NodeSignal::Continue);
-        assert!(matches!(scene.next().await, GuardianEvent::Continued { by_us: true, .. }));
+        std::assert_matches!(scene.next().await, GuardianEvent::Continued { by_us: true, .. });
     }
     scene.finish().await;
 }
@@ -405,18 +404,20 @@ async fn a_start_that_fails_says_why() {
         }
 
         scene.signal(0, NodeSignal::Kill);
-        assert!(matches!(scene.next().await, GuardianEvent::SignalFailed { .. }));
+        std::assert_matches!(scene.next().await, GuardianEvent::SignalFailed { .. });
         scene.start(scene.sandbox.misbehaving(3, "never-listens")).await;
         scene.signal(2, NodeSignal::Kill);
-        assert!(matches!(scene.next().await, GuardianEvent::SignalFailed { incarnation: 2, .. }));
+        std::assert_matches!(
+            scene.next().await,
+            GuardianEvent::SignalFailed { incarnation: 2, .. }
+        );
         scene.guardian.send(GuardianCommand::Start(scene.sandbox.misbehaving(4, "well"))).unwrap();
         match scene.next().await {
             GuardianEvent::StartFailed { why, .. } => assert!(why.contains("still runs"), "{why}"),
             other => panic!("{other:?}"),
         }
         let last = scene.finish().await;
-        assert!(
-            matches!(&last[0], GuardianEvent::Exited(exited) if exited.by_us && exited.incarnation == 3),
+        std::assert_matches!(&last[0], GuardianEvent::Exited(exited) if exited.by_us && exited.incarnation == 3,
             "{last:?}"
         );
     }
@@ -544,18 +545,18 @@ impl Host {
     /// which spawns an unmarked daemon.
     fn start_stopped(&mut self, sandbox: &Sandbox) {
         self.send(&GuardianCommand::Start(sandbox.misbehaving(0, "forks")));
-        assert!(matches!(self.event(), GuardianEvent::Started { .. }));
+        std::assert_matches!(self.event(), GuardianEvent::Started { .. });
         sandbox.wait_listening(1);
         wait_until("node and grandchild run", || marked(&sandbox.mark).len() == 2);
         let (node, signal) = ("n1".into(), NodeSignal::Stop);
         self.send(&GuardianCommand::Signal { node, incarnation: 0, signal });
-        assert!(matches!(self.event(), GuardianEvent::Stopped { .. }));
+        std::assert_matches!(self.event(), GuardianEvent::Stopped { .. });
         std::fs::write(sandbox.path("log"), "").unwrap();
         let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let mut other = sandbox.misbehaving_at(0, "hides", &free.to_string());
         other.node = "n2".into();
         self.send(&GuardianCommand::Start(other));
-        assert!(matches!(self.event(), GuardianEvent::Started { .. }));
+        std::assert_matches!(self.event(), GuardianEvent::Started { .. });
         sandbox.wait_listening(1);
         wait_until("three run", || marked(&sandbox.mark).len() == 3);
         wait_until("the hidden process runs", || sandbox.hidden_runs());
@@ -637,10 +638,10 @@ fn a_guardian_survives_terminal_signals() {
             kill(Pid::from_raw(guardian_pid), signal).unwrap();
         }
         host.send(&GuardianCommand::Start(sandbox.misbehaving(0, "well")));
-        assert!(matches!(host.event(), GuardianEvent::Started { .. }));
+        std::assert_matches!(host.event(), GuardianEvent::Started { .. });
         host.send(&GuardianCommand::Shutdown);
-        assert!(matches!(host.event(), GuardianEvent::Exited(exited) if exited.by_us));
-        assert!(matches!(host.event(), GuardianEvent::Finished { .. }));
+        std::assert_matches!(host.event(), GuardianEvent::Exited(exited) if exited.by_us);
+        std::assert_matches!(host.event(), GuardianEvent::Finished { .. });
         sandbox.wait_nothing_left();
     }
 }
@@ -659,7 +660,7 @@ async fn each_start_has_an_empty_shm_and_a_host_name_that_resolves() {
         let start = scene.sandbox.start(node, incarnation, Path::new("sh"), &["-ec", &script]);
         let start = StartNode { cwd: kept.path().into(), ..start };
         scene.guardian.send(GuardianCommand::Start(start)).unwrap();
-        assert!(matches!(scene.next().await, GuardianEvent::Started { .. }));
+        std::assert_matches!(scene.next().await, GuardianEvent::Started { .. });
         assert_eq!(scene.exited().await.status, ExitStatus::Code { code: 0 });
         assert!(kept.path().join(node).exists());
     }

@@ -533,7 +533,7 @@ async fn invalid_tables_are_rejected() {
     ];
     for (from, to, effect) in cases {
         let error = fixture.network.publish(&table(&[(from, to, F1, effect)])).unwrap_err();
-        assert!(matches!(error, TableError::Refused { .. }), "{error}");
+        std::assert_matches!(error, TableError::Refused { .. }, "{error}");
     }
     for (from, to) in [("n1", "n9"), ("n1", "n1"), ("c1", "c2")] {
         let error = fixture.network.publish(&table(&[(from, to, F1, Effect::Block)])).unwrap_err();
@@ -621,13 +621,13 @@ async fn a_lost_reply_resets_the_nodes_end() {
 async fn a_client_is_refused_before_anything_is_sent() {
     let fixture = fixture(Framing::Opaque, false).await;
     let error = fixture.network.connect(&id("c1"), &id("n3")).await.unwrap_err();
-    assert!(matches!(error, ConnectError::Refused { .. }), "{error}");
+    std::assert_matches!(error, ConnectError::Refused { .. }, "{error}");
     fixture.publish(&[("c1", "n1", F1, Effect::Cut)]);
     let error = fixture.network.connect(&id("c1"), &id("n1")).await.unwrap_err();
-    assert!(matches!(error, ConnectError::Cut { fault: F1, .. }), "{error}");
+    std::assert_matches!(error, ConnectError::Cut { fault: F1, .. }, "{error}");
     assert_eq!(fixture.network.counters(F1).connections_refused, 1);
     let error = fixture.network.connect(&id("c9"), &id("n1")).await.unwrap_err();
-    assert!(matches!(error, ConnectError::UnknownLink(_)), "{error}");
+    std::assert_matches!(error, ConnectError::UnknownLink(_), "{error}");
 }
 
 #[tokio::test]

@@ -74,7 +74,7 @@ impl Activity {
 /// Reads the activity of a run that ended at `end` microseconds.
 pub fn of_run(run: &RunDir, manifest: &RunManifest, end: u64) -> Activity {
     let events = results::fault_log::read_fault_log(&run.faults());
-    let faults = faults(&events.map(|log| log.records).unwrap_or_default(), end);
+    let faults = faults(&events.map_or_default(|log| log.records), end);
     let clock = RunTimes::read(run);
     let mut leads = leaderships(run, &clock, manifest, end);
     let nodes = manifest.nodes.iter().map(|id| {

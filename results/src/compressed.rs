@@ -48,7 +48,7 @@ pub fn find(path: &Path) -> PathBuf {
 /// Strips the suffix of a compressed file.
 #[must_use]
 pub fn plain_name(name: &str) -> &str {
-    name.strip_suffix(SUFFIX).unwrap_or(name)
+    name.trim_suffix(SUFFIX)
 }
 
 /// The uncompressed length of a file.

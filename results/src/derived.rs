@@ -34,7 +34,7 @@ pub fn free_name(path: &Path, is_ours: impl Fn(&Path) -> bool) -> PathBuf {
 /// [`Error::Io`] unless it [is free](is_free).
 pub fn claim(path: &Path, is_ours: impl Fn(&Path) -> bool) -> Result<(), Error> {
     let why = "whitewater did not write it; move it, or choose another --out";
-    is_free(path, is_ours).then_some(()).ok_or_else(|| {
+    is_free(path, is_ours).ok_or_else(|| {
         Error::io("replace", path)(std::io::Error::new(ErrorKind::AlreadyExists, why))
     })
 }

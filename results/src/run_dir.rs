@@ -331,7 +331,7 @@ pub fn write_atomically(path: &Path, content: &[u8]) -> Result<(), Error> {
 
 /// The incarnation whose trace has this name.
 pub(crate) fn incarnation_of(name: &str) -> Option<u32> {
-    let number = compressed::plain_name(name).strip_prefix("trace.")?.strip_suffix(".jsonl")?;
+    let number = compressed::plain_name(name).strip_circumfix("trace.", ".jsonl")?;
     // `trace.01.jsonl` belongs to no incarnation.
     let is_plain = number == "0" || !number.starts_with(['0', '+']);
     number.parse().ok().filter(|_| is_plain)

@@ -81,7 +81,7 @@ pub fn of_run(run: &RunDir, detail: Detail) -> Vec<Step> {
         return collapsed(merge_faults(steps, faults));
     }
     let messages = crate::message_log::read_message_log(&run.messages());
-    let messages = messages.map(|log| log.records).unwrap_or_default();
+    let messages = messages.map_or_default(|log| log.records);
     let is_duplicated = |client: &str| {
         let mut sent = messages.iter().filter(|message| message.src == client).peekable();
         sent.peek()?;
@@ -358,7 +358,7 @@ fn push_trace_events(events: &[Json], entry_ops: &EntryOps, steps: &mut Vec<Step
             "apply" => {
                 // Shows only the first node that applies an entry, and any node that applies a
                 // different entry at the same index.
-                let ch = event.get("ch").map(Json::to_string).unwrap_or_default();
+                let ch = event.get("ch").map_or_default(Json::to_string);
                 if !applied.insert((number(event, "idx"), ch)) {
                     continue;
                 }

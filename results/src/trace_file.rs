@@ -415,7 +415,11 @@ mod tests {
             )
             .unwrap();
             assert_eq!(read_events, polls * STOP_POLL_ITEMS);
-            assert!(matches!(last[..], [TraceItem::Gap { .. }, TraceItem::End { .. }]), "{last:?}");
+            std::assert_matches!(
+                last[..],
+                [TraceItem::Gap { .. }, TraceItem::End { .. }],
+                "{last:?}"
+            );
         }
     }
 

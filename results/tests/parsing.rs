@@ -356,7 +356,7 @@ fn reading_can_be_cancelled() {
     let mut fewer = 0;
     for until in (0..asked - 1).step_by(7) {
         let (yielded, error) = count(until);
-        assert!(matches!(error, Some(Error::Stopped { .. })), "{until}: {error:?}");
+        std::assert_matches!(error, Some(Error::Stopped { .. }), "{until}: {error:?}");
         assert!(yielded < all);
         fewer += u64::from(yielded > 0);
     }

@@ -317,7 +317,7 @@ mod tests {
             assert_eq!(interpret(operation, &reply), meaning, "{reply:?}");
         }
         for reply in [Reply::WriteOk {}, error(22)] {
-            assert!(matches!(interpret(&read, &reply), ReplyOutcome::Breach(_)), "{reply:?}");
+            std::assert_matches!(interpret(&read, &reply), ReplyOutcome::Breach(_), "{reply:?}");
         }
     }
 }

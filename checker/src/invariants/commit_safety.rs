@@ -282,6 +282,6 @@ mod tests {
     fn a_gap_hides_the_log() {
         let mut nodes = leading();
         nodes.skip_seq(1).commit(1, 1, 2, &[(1, 2)]);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
     }
 }

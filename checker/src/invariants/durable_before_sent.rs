@@ -525,7 +525,7 @@ mod tests {
         // The candidate differs from the durable vote. One such event may be a tracing fault.
         let mut nodes = leading();
         nodes.hard(3, 1, Some(2)).vote(3, 1, 1, true);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
         assert!(why(nodes.hard(3, 2, Some(2)).vote(3, 2, 1, true)).contains("a vote for n2"));
         // These are allowed: a vote recovered at a restart, a pre-vote, and a refusal.
         let mut nodes = leading();
@@ -558,7 +558,7 @@ mod tests {
         );
         // A gap may hide the `synced`.
         nodes.skip_seq(2).step(2, 1, "follower");
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
     }
 
     #[test]
@@ -594,6 +594,6 @@ mod tests {
         let mut nodes = Nodes::new(3);
         nodes.start_all().vote(1, 1, 1, true).leader(1, 1).append(1, 1, &[1]);
         nodes.commit(1, 1, 1, &[(1, 1), (2, 1), (3, 1)]);
-        assert!(matches!(judge(&nodes), Outcome::Skipped { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Skipped { .. });
     }
 }

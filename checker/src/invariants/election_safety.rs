@@ -561,7 +561,7 @@ mod tests {
         assert_eq!(events.iter().map(|event| event.incarnation).collect::<Vec<_>>(), [1, 0]);
         // n1 never persisted term 2, so it cannot have been a candidate in it.
         odd.hard(2, 2, Some(2)).restart(3).vote(3, 2, 1, true);
-        assert!(matches!(judge(&odd), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&odd), Outcome::Unknown { .. });
     }
 
     #[test]
@@ -579,9 +579,9 @@ mod tests {
         let mut nodes = Nodes::new(3);
         nodes.start_all();
         nodes.leader(1, 1).leader(2, 2);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
         nodes.leader(3, 2);
-        assert!(matches!(judge(&nodes), Outcome::Violation { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Violation { .. });
     }
 
     #[test]
@@ -589,9 +589,9 @@ mod tests {
         let mut nodes = valid();
         nodes.skip_seq(3);
         nodes.vote(3, 3, 1, true);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
         nodes.leader(1, 2);
-        assert!(matches!(judge(&nodes), Outcome::Violation { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Violation { .. });
     }
 
     #[test]
@@ -620,6 +620,6 @@ mod tests {
         let Outcome::Violation { why, .. } = judge(&nodes) else { panic!() };
         assert_eq!(why, "n1 leads term 1 by a vote of n2, which n2 never gave");
         nodes.skip_seq(2).vote(2, 1, 1, false);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
     }
 }

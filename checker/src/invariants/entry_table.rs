@@ -373,9 +373,9 @@ mod tests {
         assert_eq!(table.ancestor(second, 1), Some(first));
         // A second entry of the same term at the previous index.
         let other = intern(&mut table, 1, 1, 9, Parent::Root);
-        assert!(matches!(other.mismatch, Some(Mismatch::Differs(entry)) if entry == first));
+        std::assert_matches!(other.mismatch, Some(Mismatch::Differs(entry)) if entry == first);
         let after = intern(&mut table, 2, 1, 2, Parent::Slot(other.entry.slot));
-        assert!(matches!(after.mismatch, Some(Mismatch::After(1))));
+        std::assert_matches!(after.mismatch, Some(Mismatch::After(1)));
         assert_eq!(table.ancestor(second, 1), None);
         assert_eq!(table.ancestor(second, 2), Some(second));
     }

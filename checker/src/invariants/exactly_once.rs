@@ -187,12 +187,12 @@ mod tests {
     fn the_check_is_skipped_without_the_promise_or_request_ids() {
         let mut nodes = valid();
         nodes.apply_request(2, 3, 72, "c1", 4);
-        assert!(matches!(outcome(&nodes, Invariant::ExactlyOnce), Outcome::Skipped { .. }));
+        std::assert_matches!(outcome(&nodes, Invariant::ExactlyOnce), Outcome::Skipped { .. });
         // `apply` events without `req`.
         let mut nodes = Nodes::new(1);
         nodes.start_all().apply(1, 1, 5);
-        assert!(matches!(judge(&nodes), Outcome::Skipped { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Skipped { .. });
         nodes.skip_seq(1).apply_request(1, 2, 5, "c1", 1);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
     }
 }

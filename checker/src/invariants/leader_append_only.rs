@@ -164,6 +164,6 @@ mod tests {
     fn the_role_is_unknown_after_a_gap() {
         let mut nodes = leading();
         nodes.skip_seq(1).trunc(1, 1, 2);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
     }
 }

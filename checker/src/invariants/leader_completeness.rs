@@ -557,29 +557,29 @@ mod tests {
         nodes.append(3, 1, &[1, 1]);
         nodes.skip_seq(3);
         nodes.leader(3, 2);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
         let mut nodes = committed();
         nodes.skip_seq(3);
         nodes.leader(3, 2);
-        assert!(matches!(judge(&nodes), Outcome::Violation { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Violation { .. });
         // The log from before the gap is not used after it.
         let mut nodes = committed();
         nodes.payload(9).append(3, 1, &[1, 1]).payload(0).overwrite(3, 1, 1, &[1, 1]);
         nodes.nodes[2].items.pop();
         nodes.leader(3, 2);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
         // A restart reveals the log again, but the gap still rules out valid.
         let mut nodes = committed();
         nodes.skip_seq(2);
         nodes.synced(2, 1).restart(2).leader(2, 2);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
     }
 
     #[test]
     fn a_contradictory_trace_is_unknown() {
         let mut nodes = committed();
         nodes.append(3, 1, &[1, 1]).lose(3, 1).leader(3, 2);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
     }
 
     #[test]
@@ -611,10 +611,10 @@ mod tests {
         let mut nodes = Nodes::new(3);
         nodes.without_voters().start_all();
         nodes.leader(1, 1).append(1, 1, &[1]).synced(1, 1);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
         let mut nodes = Nodes::new(3);
         nodes.start_all().leader(1, 1);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
     }
 
     #[test]
@@ -658,7 +658,7 @@ mod tests {
         nodes.append_kind(2, 1, "cfg").append(2, 1, &[1]).synced(2, 1);
         nodes.append(3, 1, &[1, 1]).leader(3, 2);
         let mut uncommitted = nodes.clone();
-        assert!(matches!(judge(nodes.commit(1, 1, 4, &[])), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(nodes.commit(1, 1, 4, &[])), Outcome::Unknown { .. });
         // Systems that activate changes on apply never trace `cfg` for an uncommitted change.
         uncommitted.step(1, 3, "follower");
         assert_eq!(judge(&uncommitted), Outcome::Valid);

@@ -72,7 +72,7 @@ mod tests {
             assert!(!is_violation(&outcome), "{outcome:?}");
         }
         assert_eq!(of(&nodes, Invariant::ElectionSafety), Outcome::Valid);
-        assert!(matches!(of(&nodes, Invariant::LogMatching), Outcome::Skipped { .. }));
+        std::assert_matches!(of(&nodes, Invariant::LogMatching), Outcome::Skipped { .. });
         // Without the declaration in the system file, two leaders in a term are a violation.
         let outcome = super::super::testing::outcome(&nodes, Invariant::ElectionSafety);
         assert!(is_violation(&outcome));

@@ -318,6 +318,6 @@ mod tests {
         let mut nodes = valid();
         nodes.skip_seq(2).payload(3).append(2, 1, &[1]).append(1, 1, &[1]);
         nodes.payload(8).overwrite(2, 1, 2, &[1]);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
     }
 }

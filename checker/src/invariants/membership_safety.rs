@@ -386,13 +386,13 @@ mod tests {
         nodes.append_kind(1, 1, "cfg");
         assert_eq!(judge(&nodes), Outcome::Valid, "n1 stopped before it could trace `cfg`");
         nodes.synced(1, 1).commit(1, 1, 2, &[]);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
         let mut nodes = leading();
         nodes.configure(1, 1, &[1, 2, 3, 4], &[]).append(2, 1, &[1]).append_kind(2, 1, "cfg");
         nodes.cfg(2, 1, 2, &[1, 2], &[]);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
         let mut nodes = Nodes::new(1);
         nodes.without_voters().start_all();
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
     }
 }

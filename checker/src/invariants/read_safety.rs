@@ -284,9 +284,9 @@ mod tests {
 
     #[test]
     fn the_check_is_skipped_without_reads() {
-        assert!(matches!(judge(&leading()), Outcome::Skipped { .. }));
+        std::assert_matches!(judge(&leading()), Outcome::Skipped { .. });
         let mut nodes = leading();
         nodes.skip_seq(1).read(1, "index", 2, &[1]);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
     }
 }

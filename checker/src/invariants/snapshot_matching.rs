@@ -430,9 +430,9 @@ mod tests {
 
     #[test]
     fn the_check_is_skipped_without_snapshots() {
-        assert!(matches!(judge(&applied()), Outcome::Skipped { .. }));
+        std::assert_matches!(judge(&applied()), Outcome::Skipped { .. });
         let mut nodes = applied();
         nodes.skip_seq(1).take(1, 9, "aa", &[]);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
     }
 }

@@ -469,7 +469,11 @@ mod tests {
     fn holes_and_repetitions_are_violations() {
         let mut nodes = valid();
         nodes.apply(1, 4, 1);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }), "the skipped entry is unknown");
+        std::assert_matches!(
+            judge(&nodes),
+            Outcome::Unknown { .. },
+            "the skipped entry is unknown"
+        );
         assert!(
             why(nodes.apply(3, 3, 5)).contains("up to index 2; index 4 is applied after a hole")
         );
@@ -500,8 +504,8 @@ mod tests {
         let mut nodes = valid();
         nodes.skip_seq(1);
         nodes.apply(1, 9, 3);
-        assert!(matches!(judge(&nodes), Outcome::Unknown { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Unknown { .. });
         nodes.apply(2, 2, 9);
-        assert!(matches!(judge(&nodes), Outcome::Violation { .. }));
+        std::assert_matches!(judge(&nodes), Outcome::Violation { .. });
     }
 }

@@ -99,7 +99,7 @@
 //! };
 //! assert_eq!(judge(5).1, [[0, 1]]);
 //! assert_eq!(judge(0).1, [[1, 0]]);
-//! assert!(matches!(judge(3).0, Verdict::Violation(_)));
+//! std::assert_matches!(judge(3).0, Verdict::Violation(_));
 //! ```
 
 mod kind;

@@ -83,7 +83,7 @@ impl Trie {
             place = before;
         }
         bytes.reverse();
-        String::from_utf8_lossy(&bytes).into_owned()
+        String::from_utf8_lossy_owned(bytes)
     }
 }
 

@@ -257,7 +257,7 @@ fn assert_buffer_bounded(shape: Shape, random: &mut Random, limit: impl Fn(usize
         let (held, limit) = (stream.operations_held(), limit(unknown));
         assert!(held <= limit, "{shape:?}: {held} operations, not {limit}");
     }
-    assert!(matches!(stream.finish().unwrap(), Verdict::Valid(_)), "{shape:?}");
+    std::assert_matches!(stream.finish().unwrap(), Verdict::Valid(_), "{shape:?}");
 }
 
 /// A register's buffer is independent of the history's length: at most 512 operations, plus 100 per
@@ -323,7 +323,7 @@ fn indeterminate_operations_do_not_pin_a_register_with_repeated_values() {
         stream.push(event).unwrap();
         assert!(stream.operations_held() <= 1_024, "{}", stream.operations_held());
     }
-    assert!(matches!(stream.finish().unwrap(), Verdict::Valid(_)));
+    std::assert_matches!(stream.finish().unwrap(), Verdict::Valid(_));
 }
 
 /// The order of equal values is ambiguous, but an empty queue has only one state.
@@ -350,7 +350,7 @@ fn a_queue_with_duplicates_is_settled_when_empty() {
             push(1, kind, f, answer.clone());
         }
     }
-    assert!(matches!(stream.finish().unwrap(), Verdict::Valid(_)));
+    std::assert_matches!(stream.finish().unwrap(), Verdict::Valid(_));
 }
 
 /// Idle keys must be settled, because a history does not mark a key's last use and most keys never
@@ -379,7 +379,7 @@ fn idle_keys_keep_only_their_last_value() {
     // The limit allows for the buffers of keys that are not yet idle, plus a few operations per
     // key.
     let verdict = push_all(Budget::unlimited(), 10_000 + 5 * KEYS as usize);
-    assert!(matches!(verdict, Verdict::Valid(_)), "{verdict:?}");
+    std::assert_matches!(verdict, Verdict::Valid(_), "{verdict:?}");
     // Keys whose buffer never fills also count towards the budget.
     match push_all(Budget { should_stop: &|| false, bytes_max: 100_000 }, usize::MAX) {
         Verdict::Unknown(unknown) => {

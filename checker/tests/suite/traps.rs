@@ -361,7 +361,7 @@ fn a_write_is_delayed_to_fit_a_failed_cas() {
     let history = build(&events(lines));
     let by = [Method::UniqueValues];
     let verdict = checker::check_with(&history, &spec, &by, &Budget::unlimited()).unwrap();
-    assert!(matches!(verdict, Verdict::Valid(_)), "{verdict:?}");
+    std::assert_matches!(verdict, Verdict::Valid(_), "{verdict:?}");
     // Here the read completes before the cas is invoked.
     invalid(
         r#"

@@ -145,7 +145,7 @@ fn push_and_empty_peek(call_time: usize, return_time: usize) -> [Op; 2] {
 fn operations_that_share_a_timestamp_are_concurrent() {
     let check = |history: [Op; 2]| check_operations(&STACK, &history, &Budget::unlimited());
     assert_eq!(check(push_and_empty_peek(20, 20)), Ok(Verdict::Linearizable));
-    assert!(matches!(check(push_and_empty_peek(21, 21)), Ok(Verdict::NotLinearizable(_))));
+    std::assert_matches!(check(push_and_empty_peek(21, 21)), Ok(Verdict::NotLinearizable(_)));
 }
 
 #[test]

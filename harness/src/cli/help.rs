@@ -36,7 +36,7 @@ fn add_commands(page: &mut Page, program: &Command, heading: &str, names: &[&str
 
     page.line(format!("{header}{heading}:{header:#}"));
     for command in names.iter().filter_map(|name| program.find_subcommand(name)) {
-        let about = command.get_about().map(ToString::to_string).unwrap_or_default();
+        let about = command.get_about().map_or_default(ToString::to_string);
         page.item(2, (literal, command.get_name()), widest + 4, &about);
     }
     page.gap();

@@ -97,7 +97,7 @@ pub fn main(arguments: &Arguments) -> u8 {
             .collect(),
         What::Bugs | What::Options => match described(name) {
             Ok((_, describe)) if arguments.what == What::Bugs => {
-                describe.map(|d| d.bugs).unwrap_or_default().iter().map(|bug| json!(bug)).collect()
+                describe.map_or_default(|d| d.bugs).iter().map(|bug| json!(bug)).collect()
             }
             Ok((system, describe)) => options(&Options::of(&system, describe.as_ref())),
             Err(error) => return usage_error(&error),

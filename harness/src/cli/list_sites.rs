@@ -48,7 +48,7 @@ fn libraries_of(program: &Path) -> Vec<PathBuf> {
     let mut ldd = Command::new("ldd");
     ldd.arg("--").arg(program).stdout(Stdio::piped()).stderr(Stdio::null());
     let output = tracer::spawn(&mut ldd).and_then(Child::wait_with_output);
-    let text = output.map(|it| String::from_utf8_lossy(&it.stdout).into_owned());
+    let text = output.map(|it| String::from_utf8_lossy_owned(it.stdout));
     let path = |line: &str| Some(line.split_once(" => ")?.1.rsplit_once(" (")?.0.into());
     text.unwrap_or_default().lines().filter_map(path).collect()
 }

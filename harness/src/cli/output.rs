@@ -285,6 +285,6 @@ mod tests {
     fn only_a_reader_that_left_is_no_failure() {
         let lost = |kind: ErrorKind| Lost::from(&kind.into());
         assert_eq!(lost(ErrorKind::BrokenPipe), Lost::Reader);
-        assert!(matches!(lost(ErrorKind::StorageFull), Lost::Failed(_)));
+        std::assert_matches!(lost(ErrorKind::StorageFull), Lost::Failed(_));
     }
 }

@@ -296,8 +296,7 @@ fn measure_rate(replay: &Replay, arguments: &Arguments) -> anyhow::Result<u8> {
     let Replay { recorded, scenario, .. } = replay;
     let OutputFlags { out, format, .. } = &arguments.output;
     let before = judge::stored_verdict(recorded);
-    let (wanted, signatures) =
-        before.map(|it| (violations(&it), recurrences(&it))).unwrap_or_default();
+    let (wanted, signatures) = before.map_or_default(|it| (violations(&it), recurrences(&it)));
     let times = arguments.times.unwrap_or(TIMES_DEFAULT);
     if *format == Format::Text {
         let length = scenario.time_limit;

@@ -394,7 +394,7 @@ fn print_outcome(reproduction: &Reproduction, outcome: &Outcome, verbose: bool) 
         ),
     };
     page.item(0, (BOLD, "result"), TEXT_AT, &text);
-    let case = hit.situation.as_ref().map(|id| format!(": {id}")).unwrap_or_default();
+    let case = hit.situation.as_ref().map_or_default(|id| format!(": {id}"));
     page.item(0, (BOLD, "found by"), TEXT_AT, &format!("{}{case}", hit.tactic.summary()));
     if hit.relation == Relation::Unrelated {
         describe_miss(&mut page, reproduction, outcome);

@@ -293,7 +293,7 @@ mod tests {
     #[test]
     fn control_characters_are_written_out() {
         assert_eq!(plain("a\u{1b}[31mb\u{7}\tc\u{202e}"), r"a\u{1b}[31mb\u{7} c\u{202e}");
-        assert!(matches!(plain("plain, ä 日"), Cow::Borrowed(_)));
+        std::assert_matches!(plain("plain, ä 日"), Cow::Borrowed(_));
     }
 
     #[test]

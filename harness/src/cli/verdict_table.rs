@@ -72,7 +72,7 @@ fn reason(row: &Row<'_>) -> String {
         Ok(verdict) => verdict,
         // The row already names the file.
         Err(problem) => {
-            let rest = problem.strip_prefix(&*row.path).unwrap_or(problem);
+            let rest = problem.trim_prefix(&*row.path);
             let rest = rest.trim_start_matches([':', ' ']);
             let has_line = rest.starts_with(|first: char| first.is_ascii_digit());
             return if has_line { format!("line {rest}") } else { rest.to_owned() };

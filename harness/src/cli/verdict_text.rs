@@ -39,7 +39,7 @@ const MOMENTS_SHOWN: usize = 2;
 pub fn write(page: &mut Page, verdict: &RunVerdict, verbose: bool) {
     let directory = verdict.stats.get("directory").and_then(Json::as_str);
     let records = directory.and_then(|it| RunDir::open(it.as_ref()).ok());
-    let moments = records.as_ref().map(|it| Moment::all(it, verdict)).unwrap_or_default();
+    let moments = records.as_ref().map_or_default(|it| Moment::all(it, verdict));
     let manifest = records.as_ref().and_then(|it| RunManifest::read(&it.manifest()).ok());
     let recorded = records.as_ref().zip(manifest.as_ref());
     let named = manifest.as_ref().map(|it| it.with_service_names(verdict));

@@ -92,7 +92,7 @@ pub fn capture(mut command: Command) -> io::Result<(u8, String)> {
         scope.spawn(|| io::copy(&mut reader, &mut bytes));
         run(command)
     })?;
-    Ok((code, String::from_utf8_lossy(&bytes).into_owned()))
+    Ok((code, String::from_utf8_lossy_owned(bytes)))
 }
 
 fn code(status: ExitStatus) -> u8 {

@@ -96,7 +96,7 @@ pub struct Execution {
 fn reports_failure(output: &[u8]) -> bool {
     output.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).any(|line| {
         ["--- FAIL", "[  FAILED  ]", "not ok "].iter().any(|it| line.starts_with(it.as_bytes()))
-            || line.strip_suffix(b"ED").unwrap_or(line).ends_with(b" ... FAIL")
+            || line.trim_suffix(b"ED").ends_with(b" ... FAIL")
             || line == b"FAILED"
     })
 }

@@ -232,7 +232,7 @@ fn check(case: &Case, moments: &Json) -> Result<(), String> {
     let is_refused = done.code == Some(USAGE.into());
     if is_refused || !case.is_supported {
         let is_expected = is_refused && !case.is_supported && done.stderr.contains("needs");
-        return is_expected.then_some(()).ok_or_else(|| done.to_string());
+        return is_expected.ok_or_else(|| done.to_string());
     }
     let run = scene.only_run("out");
     assert_eq!(read_json(&run.join("run.json"))["backend"], case.backend.name());
@@ -244,7 +244,7 @@ fn check(case: &Case, moments: &Json) -> Result<(), String> {
     let is_reliable = |symptom: &str| !is_real_time || !TIMING_SYMPTOMS.contains(&symptom);
     let require = |holds: bool, otherwise: &str| {
         let events = serde_json::to_string(&events).unwrap();
-        holds.then_some(()).ok_or_else(|| format!("{otherwise}: {events}, node logs: {logs:?}"))
+        holds.ok_or_else(|| format!("{otherwise}: {events}, node logs: {logs:?}"))
     };
 
     require(messages.iter().any(|it| it.kind == "ping"), "no ping was logged")?;

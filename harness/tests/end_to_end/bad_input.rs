@@ -118,7 +118,7 @@ fn each_mistake_gives_one_error() {
         // Some errors contain absolute paths.
         done.stderr = done.stderr.replace(&scene.path("").display().to_string(), "");
         let errors = done.errors();
-        assert!(matches!(errors.as_slice(), [only] if only.contains(expected)), "{done}");
+        std::assert_matches!(errors.as_slice(), [only] if only.contains(expected), "{done}");
         assert_eq!(done.stdout, "", "{done}");
         assert!(!done.stderr.contains("panicked"), "{done}");
     }

@@ -35,7 +35,7 @@ fn known_histories_are_judged_as_known() {
     assert!(!groups.is_empty(), "the index is empty");
     for ((model, init), files) in &groups {
         let paths: Vec<&str> = files.keys().map(String::as_str).collect();
-        let init = init_flag(init).map(|json| format!("--init {json}")).unwrap_or_default();
+        let init = init_flag(init).map_or_default(|json| format!("--init {json}"));
         let args = format!(
             "check --format json --min-ok 0 --budget 10m --model {model} {init} {}",
             paths.join(" ")

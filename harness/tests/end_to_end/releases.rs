@@ -84,7 +84,7 @@ fn a_run_names_its_release_and_a_replay_warns_of_another() {
     let scene = Scene::new("release");
     scene.whitewater("run --mode lockstep --nodes 3 --seed 1 --out out").expect(VALID);
     let mut run = read_json(&scene.path("out/latest/run.json"));
-    let commit = run["commit"].as_str().map(|it| format!(" ({it})")).unwrap_or_default();
+    let commit = run["commit"].as_str().map_or_default(|it| format!(" ({it})"));
     assert_eq!(scene.whitewater("--version").stdout, format!("whitewater {VERSION}{commit}\n"));
     assert_eq!(run["schedule"], SCHEDULE);
 

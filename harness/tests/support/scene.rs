@@ -186,12 +186,10 @@ impl Scene {
     /// variable, or by the scene's directory in their arguments.
     pub fn living(&self) -> Vec<Process> {
         let ours = self.dir.path().display().to_string();
-        let run_ids: Vec<String> = std::fs::read_dir(self.path("out"))
-            .map(|entries| {
-                let names = entries.filter_map(Result::ok);
-                names.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
-            })
-            .unwrap_or_default();
+        let run_ids: Vec<String> = std::fs::read_dir(self.path("out")).map_or_default(|entries| {
+            let names = entries.filter_map(Result::ok);
+            names.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect()
+        });
         let mut living = marked(&self.mark);
         living.extend(process_table().into_iter().filter(|process| {
             let args = std::fs::read(format!("/proc/{}/cmdline", process.pid)).unwrap_or_default();

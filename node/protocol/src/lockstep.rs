@@ -292,7 +292,7 @@ mod tests {
                 lines.iter().map(|line| answer.line(line.as_bytes()).err()).collect();
             let last = outcomes.pop().unwrap();
             assert!(outcomes.iter().all(Option::is_none), "{outcomes:?}");
-            last.map(|breach| breach.to_string()).unwrap_or_default()
+            last.map_or_default(|breach| breach.to_string())
         };
         let idle = r#"{"idle":{"step":5,"wake_ns":101}}"#;
         let fsync = r#"{"fsync":{}}"#;
@@ -316,6 +316,6 @@ mod tests {
     #[test]
     fn invalid_utf8_is_a_breach() {
         let line = b"{\"src\":\"n1\",\"dest\":\"n2\",\"body\":{\"type\":\"a\",\"x\":\"\xff\"}}";
-        assert!(matches!(AnswerLine::parse(line), Err(Breach::NotALine { .. })));
+        std::assert_matches!(AnswerLine::parse(line), Err(Breach::NotALine { .. }));
     }
 }

@@ -212,7 +212,7 @@ impl<'a> Candidate<'a> {
         let restart = starts.map(|(_, start, _)| start).filter(|it| *it >= self.from).min();
         text += &match self.group {
             Some(Group::Kill | Group::Damage | Group::Restart | Group::Upgrade) => {
-                restart.map(|it| format!("; the restart is at {}", seconds(it))).unwrap_or_default()
+                restart.map_or_default(|it| format!("; the restart is at {}", seconds(it)))
             }
             Some(Group::Pause) => format!(" (SIGSTOP) until {}", seconds(self.to)),
             None | Some(Group::Transfer | Group::Membership) => String::new(),

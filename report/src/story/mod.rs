@@ -151,7 +151,7 @@ impl Story {
 
         // Any other finding that has chosen its own summary needs no general sentence.
         let is_invariant = !evidence.places.is_empty() || wording.citation.is_some();
-        let source = wording.citation.as_ref().map(|it| format!(" See {it}.")).unwrap_or_default();
+        let source = wording.citation.as_ref().map_or_default(|it| format!(" See {it}."));
         let rule = match is_invariant {
             true => meaning(&check.name).map(|it| format!("Expected: {}.{source}", it.expected)),
             false => headline(check).filter(|_| wording.summary == check.reason).map(str::to_owned),

@@ -168,7 +168,7 @@ impl Check {
         let others = match &mut own.evidence {
             Json::Array(records) => records.drain(1..).map(|it| Json::Array(vec![it])).collect(),
             fields if fields[OTHERS][0].is_null() => Vec::new(),
-            fields => take(fields, OTHERS).as_array_mut().map(std::mem::take).unwrap_or_default(),
+            fields => take(fields, OTHERS).as_array_mut().map_or_default(std::mem::take),
         };
 
         let others = others.into_iter().map(|mut evidence| {

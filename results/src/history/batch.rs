@@ -108,7 +108,7 @@ const TYPICAL_LINE_BYTES: usize = 64;
 /// general parser.
 fn plain(bytes: &[u8], plain: &mut PlainEvents) -> Option<u64> {
     let (mut lines, mut intern) = (0, Interner::new());
-    for line in bytes.strip_suffix(b"\n").unwrap_or(bytes).split(|byte| *byte == b'\n') {
+    for line in bytes.trim_suffix(b"\n").split(|byte| *byte == b'\n') {
         lines += 1;
         fast::transaction(line, lines, &mut intern, plain)?;
     }
@@ -152,7 +152,7 @@ pub(super) fn parse(chunk: Chunk, buffers: EventBuffers, purpose: Purpose) -> Ba
             batch.end = End::Malformed { line: batch.lines, problem };
             break;
         }
-        let line = line.strip_suffix(b"\r").unwrap_or(line);
+        let line = line.trim_suffix(b"\r");
         if !line.starts_with(b"{") && line.iter().all(u8::is_ascii_whitespace) {
             continue;
         }

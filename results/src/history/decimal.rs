@@ -20,7 +20,7 @@ struct Decimal {
 impl Decimal {
     /// Parses a JSON or EDN decimal; `None` if it is malformed or its exponent overflows 64 bits.
     fn parse(text: &str) -> Option<Decimal> {
-        let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
+        let unsigned = text.trim_prefix(['-', '+']);
         let (mantissa, exponent) = match unsigned.split_once(['e', 'E']) {
             Some((mantissa, exponent)) => (mantissa, exponent.parse::<i64>().ok()?),
             None => (unsigned, 0),
@@ -80,9 +80,9 @@ pub(super) fn of_edn(token: &str) -> Option<Value> {
     }
     let (is_negative, unsigned) = match token.strip_prefix('-') {
         Some(rest) => (true, rest),
-        None => (false, token.strip_prefix('+').unwrap_or(token)),
+        None => (false, token.trim_prefix('+')),
     };
-    let digits = unsigned.strip_suffix('N').unwrap_or(unsigned);
+    let digits = unsigned.trim_suffix('N');
     let all_digits = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     if all_digits(digits) && (digits.len() == 1 || !digits.starts_with('0')) {
         let sign = if is_negative { "-" } else { "" };

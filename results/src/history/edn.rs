@@ -595,8 +595,8 @@ mod tests {
             ("[1,2]".to_owned(), &b"\t:timeout"[..])
         );
         assert_eq!(one_form(b"12").unwrap().1, b"");
-        assert!(matches!(one_form(b"[1"), Err(EdnError::Truncated { .. })));
-        assert!(matches!(one_form(b"]"), Err(EdnError::Malformed(..))));
+        std::assert_matches!(one_form(b"[1"), Err(EdnError::Truncated { .. }));
+        std::assert_matches!(one_form(b"]"), Err(EdnError::Malformed(..)));
     }
 
     #[test]
@@ -620,20 +620,26 @@ mod tests {
                 other => panic!("{text}: {other:?}"),
             }
         }
-        assert!(matches!(
+        std::assert_matches!(
             read(b"{:a 1}\n{:a [1"),
             Err(EdnError::Truncated { began: 2, ends_with_newline: false })
-        ));
+        );
     }
 
     #[test]
     fn depth_and_size_are_limited() {
         let deep = "[".repeat(1_000_000);
-        assert!(matches!(read(format!("{{:a {deep}").as_bytes()), Err(EdnError::Malformed(1, _))));
+        std::assert_matches!(
+            read(format!("{{:a {deep}").as_bytes()),
+            Err(EdnError::Malformed(1, _))
+        );
         let tags = "#_ ".repeat(20_000);
-        assert!(matches!(read(format!("{{:a {tags}").as_bytes()), Err(EdnError::Malformed(1, _))));
+        std::assert_matches!(
+            read(format!("{{:a {tags}").as_bytes()),
+            Err(EdnError::Malformed(1, _))
+        );
         let long = format!("{{:a 1}}\n{{:a \"{}\"}}", "x".repeat(1 << 16));
-        assert!(matches!(read(long.as_bytes()), Err(EdnError::Malformed(2, _))));
+        std::assert_matches!(read(long.as_bytes()), Err(EdnError::Malformed(2, _)));
         let blank = format!("{{:a 1}}{}{{:a 2}}", "\n".repeat(1 << 17));
         assert_eq!(read(blank.as_bytes()).unwrap().len(), 2);
     }

@@ -520,11 +520,11 @@ mod tests {
             r#"{"process":0,"type":"ok","f":"get","value":"é"}"#,
         ] {
             let parsed = parse(line.as_bytes(), &mut Interner::new());
-            assert!(matches!(parsed, Fast::Event(ParsedEvent::Client(_))), "{line}: {parsed:?}");
+            std::assert_matches!(parsed, Fast::Event(ParsedEvent::Client(_)), "{line}: {parsed:?}");
         }
         let nemesis =
             br#"{"index":1,"time":5,"process":"nemesis","type":"info","f":"kill","value":null}"#;
         let parsed = parse(nemesis, &mut Interner::new());
-        assert!(matches!(parsed, Fast::Event(ParsedEvent::Named { kind: None })), "{parsed:?}");
+        std::assert_matches!(parsed, Fast::Event(ParsedEvent::Named { kind: None }), "{parsed:?}");
     }
 }

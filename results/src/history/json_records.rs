@@ -481,11 +481,11 @@ mod tests {
                 }
             }
         };
-        assert!(matches!(next(&format!("[{ONE},\n{{\"a\"")), Ok(Parsed::Torn(2))));
-        assert!(matches!(next(&format!("[{ONE},")), Ok(Parsed::Torn(1))));
-        assert!(matches!(next(&format!("[{ONE},\n")), Err(ReadError::Malformed(1, _))));
-        assert!(matches!(next(&format!("[{ONE},\n7]")), Err(ReadError::Malformed(2, _))));
+        std::assert_matches!(next(&format!("[{ONE},\n{{\"a\"")), Ok(Parsed::Torn(2)));
+        std::assert_matches!(next(&format!("[{ONE},")), Ok(Parsed::Torn(1)));
+        std::assert_matches!(next(&format!("[{ONE},\n")), Err(ReadError::Malformed(1, _)));
+        std::assert_matches!(next(&format!("[{ONE},\n7]")), Err(ReadError::Malformed(2, _)));
         let deep = format!("{{\"a\":{}", "[".repeat(1_000_000));
-        assert!(matches!(next(&deep), Err(ReadError::Malformed(1, _))));
+        std::assert_matches!(next(&deep), Err(ReadError::Malformed(1, _)));
     }
 }

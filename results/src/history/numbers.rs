@@ -53,7 +53,7 @@ pub(super) fn marked(line: &[u8]) -> Cow<'_, [u8]> {
 fn needs_mark(number: &[u8]) -> bool {
     let is_number = || {
         let digits = |text: &[u8]| text.iter().take_while(|byte| byte.is_ascii_digit()).count();
-        let rest = number.strip_prefix(b"-").unwrap_or(number);
+        let rest = number.trim_prefix(b"-");
         let integer_digits = digits(rest);
         if integer_digits == 0 || (integer_digits > 1 && rest[0] == b'0') {
             return false;
@@ -102,7 +102,7 @@ mod tests {
             "1.e5 01.5 .5 1.5.5 1e5e5 +1 -",
             "\"\\",
         ] {
-            assert!(matches!(marked(plain.as_bytes()), Cow::Borrowed(_)), "{plain}");
+            std::assert_matches!(marked(plain.as_bytes()), Cow::Borrowed(_), "{plain}");
         }
         let line = br#"{"a":[18446744073709551616,-9223372036854775809,1.50,1E+2],"b":1}"#;
         let marked = marked(line);

@@ -62,7 +62,7 @@ const NAME_BYTES_MAX: usize = 40;
 /// Classifies an error name or message.
 pub(super) fn by_name(text: &str) -> Option<Observed> {
     // Fast path for the two most common names.
-    let name = text.strip_prefix(':').unwrap_or(text);
+    let name = text.trim_prefix(':');
     for failure in [Observed::PreconditionFailed, Observed::KeyDoesNotExist] {
         if name == failure.name() {
             return Some(failure);

@@ -311,7 +311,7 @@ mod tests {
             (failed.kind, failed.failure),
             (EventKind::Fail, Some(observed::Observed::KeyDoesNotExist))
         );
-        assert!(matches!(events[2].1, ParsedEvent::Named { kind: None }));
+        std::assert_matches!(events[2].1, ParsedEvent::Named { kind: None });
         let ParsedEvent::Client(written) = &events[3].1 else { panic!("{events:?}") };
         assert_eq!(written.value, Value::text("a\tb"));
     }
@@ -333,6 +333,6 @@ mod tests {
     #[test]
     fn a_malformed_line_is_reported_with_its_number() {
         let problem = read("0\t:invoke\t:read\tnil\n0\t:ok\t:read\t3\n0 invoke read\n", false);
-        assert!(matches!(problem, Err(ReadError::Malformed(3, _))), "{problem:?}");
+        std::assert_matches!(problem, Err(ReadError::Malformed(3, _)), "{problem:?}");
     }
 }

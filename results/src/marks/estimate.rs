@@ -23,7 +23,7 @@ pub(super) fn marks(run: &RunDir, manifest: &RunManifest) -> Vec<Line> {
 /// Pairs the kills in the fault log with the killed incarnations. A node is skipped if its numbers
 /// of kills and of killed incarnations disagree.
 fn lifetimes(run: &RunDir, manifest: &RunManifest) -> Vec<Line> {
-    let faults = read_fault_log(&run.faults()).map(|log| log.records).unwrap_or_default();
+    let faults = read_fault_log(&run.faults()).map_or_default(|log| log.records);
     let heals = faults
         .iter()
         .filter(|it| it.op == FaultOp::Heal && Group::of_fault(&it.fault) == Some(Group::Kill));

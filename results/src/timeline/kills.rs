@@ -18,7 +18,7 @@ pub(super) const SURVIVED: &str = "survived";
 /// The fault log in time order, with each kill at the time at which it took effect.
 pub(super) fn effective_faults(run: &RunDir, clock: &RunTimes) -> Vec<FaultEvent> {
     let log = crate::fault_log::read_fault_log(&run.faults());
-    let log = log.map(|log| log.records).unwrap_or_default();
+    let log = log.map_or_default(|log| log.records);
     let mut confirmed = HashMap::new();
     for event in &log {
         if let Killed { node, .. } = event.observed() {

@@ -47,7 +47,7 @@ fn add_group(events: &[Json], suffix: &str, kinds: &mut Kinds) {
             kinds.entry(kind).or_default().push(step);
         };
         let index = |label: &str, field: &str| {
-            event[field].as_u64().map(|it| format!(" {label} index {it}")).unwrap_or_default()
+            event[field].as_u64().map_or_default(|it| format!(" {label} index {it}"))
         };
 
         match (text(event, "ev"), text(event, "op")) {

@@ -214,8 +214,7 @@ fn judge(
 ) -> Result<(Assessment, Reach), Error> {
     let groups = observed.map_or(&[][..], |it| &it.groups);
     // An unreadable fault log is ignored here, because the harness reports it.
-    let faults =
-        crate::fault_log::read_fault_log(&run.faults()).map(|log| log.records).unwrap_or_default();
+    let faults = crate::fault_log::read_fault_log(&run.faults()).map_or_default(|log| log.records);
     let (mut assessment, mut coverage) = (Assessment::default(), Coverage::default());
     let mut reach = Reach::default();
 
@@ -278,7 +277,7 @@ fn judge(
     }
 
     let valid = assessment.findings.iter().filter(|it| it.finding.outcome == Outcome::Valid);
-    let declared = observed.map(|it| it.not_covered.clone()).unwrap_or_default();
+    let declared = observed.map_or_default(|it| it.not_covered.clone());
     assessment.not_covered = coverage.limits(valid.map(|it| it.finding.invariant), declared);
     Ok((assessment, reach))
 }
@@ -343,7 +342,7 @@ mod tests {
         };
         let assessed = || assess(&run, &manifest, &|| false).unwrap();
         let election = || assessed().findings.remove(0).finding.outcome;
-        assert!(matches!(election(), Outcome::Unknown { .. }), "observers.json is missing");
+        std::assert_matches!(election(), Outcome::Unknown { .. }, "observers.json is missing");
 
         let mut observed = Observed {
             complete: true,

@@ -165,7 +165,7 @@ impl Reach {
             let complete = raft.filter(|it| !it.is_partial() && !is_obscured);
 
             let groups = self.nodes.get(node).and_then(|it| it.incarnations.get(&incarnation));
-            let subjects = groups.map(|it| samples.subjects(it, shares_terms)).unwrap_or_default();
+            let subjects = groups.map_or_default(|it| samples.subjects(it, shares_terms));
             let extent = subjects.values().copied().reduce(Extent::union);
             let of_states = complete
                 .zip(extent)

@@ -155,8 +155,7 @@ impl Copies {
         }
 
         // A concurrent run may have stored the same copy.
-        fs::rename(new.path(), directory)
-            .or_else(|error| directory.is_dir().then_some(()).ok_or(error))
+        fs::rename(new.path(), directory).or_else(|error| directory.is_dir().ok_or(error))
     }
 
     fn delete_unused(&self) {

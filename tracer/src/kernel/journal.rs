@@ -196,7 +196,7 @@ impl Journal {
             text += &format!(". The {aspect} of {} differed too", path.display());
         }
         // An input may differ without any effect, so a known source of divergence comes first.
-        caveat.map(|it| format!("Likely source: {it}. ")).unwrap_or_default() + &text
+        caveat.map_or_default(|it| format!("Likely source: {it}. ")) + &text
     }
 }
 

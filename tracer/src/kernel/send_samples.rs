@@ -55,6 +55,6 @@ impl SendSamples {
             *counts.entry(&place.frames).or_default() += place.count;
         }
         let most = counts.into_iter().max_by_key(|(_, count)| *count);
-        most.map(|(frames, _)| frames.to_vec()).unwrap_or_default()
+        most.map_or_default(|(frames, _)| frames.to_vec())
     }
 }

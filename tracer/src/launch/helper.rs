@@ -139,7 +139,7 @@ pub(crate) fn launch(
 /// Disables Go's signal-based preemption, and LeakSanitizer, which needs ptrace itself.
 fn runtime_environment(environment: &BTreeMap<String, String>) -> [(&'static str, String); 2] {
     [("GODEBUG", "asyncpreemptoff=1"), ("LSAN_OPTIONS", "detect_leaks=0")].map(|(name, option)| {
-        let own = environment.get(name).map(|own| format!("{own},")).unwrap_or_default();
+        let own = environment.get(name).map_or_default(|own| format!("{own},"));
         (name, own + option)
     })
 }

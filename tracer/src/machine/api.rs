@@ -235,7 +235,7 @@ impl Machine {
 
         let process = self.kernel.processes.add(Process::new(launched.program, host, id, None));
         self.kernel.processes[process].limits =
-            self.kernel.view.computer.as_ref().map(|it| it.limits).unwrap_or_default();
+            self.kernel.view.computer.as_ref().map_or_default(|it| it.limits);
         let at = self.kernel.add_thread(launched.program, process);
         self.kernel.on_exec(at)?;
         Ok(id)
@@ -280,7 +280,7 @@ impl Machine {
 
     /// The file events of the latest [`Machine::run`]. Take them before the next run.
     pub fn take_file_events(&mut self) -> Vec<FileEvent> {
-        self.kernel.watch.as_mut().map(|it| std::mem::take(&mut it.events)).unwrap_or_default()
+        self.kernel.watch.as_mut().map_or_default(|it| std::mem::take(&mut it.events))
     }
 
     /// The hosts that have connected to a Unix socket of another host since the previous call.

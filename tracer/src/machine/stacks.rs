@@ -83,7 +83,7 @@ pub(super) fn sample_send(kernel: &mut Kernel, at: usize, r: &Registers) {
         let registers = Registers { rip, ..*r };
         let sender = [Candidate { id, obstacle: Obstacle::Spin, futex: None, registers }];
         let tasks = of_go(id, &sender).unwrap_or_else(|| of_native(id, &sender));
-        tasks.into_iter().next().map(|it| it.frames).unwrap_or_default()
+        tasks.into_iter().next().map_or_default(|it| it.frames)
     });
 }
 

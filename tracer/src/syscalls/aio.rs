@@ -160,7 +160,7 @@ impl Iocb {
         for [address, length] in &self.buffers {
             let part;
             (part, bytes) = bytes.split_at_mut(bytes.len().min(*length as usize));
-            copy(*address, part).then_some(()).ok_or(Errno::EFAULT)?;
+            copy(*address, part).ok_or(Errno::EFAULT)?;
         }
         Ok(())
     }

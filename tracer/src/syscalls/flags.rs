@@ -324,7 +324,7 @@ mod tests {
         let cases = include_str!("../../tests/linux/flags.c");
         for (call, _) in RULES.iter().flat_map(|rule| rule.arguments) {
             let name = name_of(*call);
-            assert!(matches!(class_of(*call), Class::Emulated | Class::Filtered), "{name}");
+            std::assert_matches!(class_of(*call), Class::Emulated | Class::Filtered, "{name}");
             assert!(cases.contains(&format!("EACH_BIT({name},")), "{name}");
         }
     }

@@ -188,7 +188,7 @@ fn every_workload_runs_to_completion_on_a_correct_store() {
         let is_counter = entry.description.model == "pn-counter";
         let initial = if is_counter { 0.into() } else { json!([]) };
         let mut store = Store { initial, ..Store::default() };
-        assert!(matches!(store.answer(all.probe()), AnyReply::Known(_) | AnyReply::Other(_)));
+        std::assert_matches!(store.answer(all.probe()), AnyReply::Known(_) | AnyReply::Other(_));
         let (mut ok, mut seen) = (0, std::collections::BTreeSet::new());
         for step in 0..600 {
             let client = step % 3;
@@ -266,11 +266,11 @@ fn only_definite_errors_fail_and_an_unexpected_reply_is_a_breach() {
         let meaning = |reply: AnyReply| all.interpret(0, &operation, &reply);
         let error = |code| AnyReply::from(Reply::Error { code, text: String::new(), leader: None });
         let name = entry.description.name;
-        assert!(matches!(meaning(error(0)), ReplyOutcome::Done(Outcome::Info(_))), "{name}");
-        assert!(matches!(meaning(error(1234)), ReplyOutcome::Done(Outcome::Info(_))), "{name}");
-        assert!(matches!(meaning(error(14)), ReplyOutcome::Done(Outcome::Fail(_))), "{name}");
-        assert!(matches!(meaning(error(11)), ReplyOutcome::Retry(_)), "{name}");
+        std::assert_matches!(meaning(error(0)), ReplyOutcome::Done(Outcome::Info(_)), "{name}");
+        std::assert_matches!(meaning(error(1234)), ReplyOutcome::Done(Outcome::Info(_)), "{name}");
+        std::assert_matches!(meaning(error(14)), ReplyOutcome::Done(Outcome::Fail(_)), "{name}");
+        std::assert_matches!(meaning(error(11)), ReplyOutcome::Retry(_), "{name}");
         let odd = AnyReply::new("fly_ok", json!({}));
-        assert!(matches!(meaning(odd), ReplyOutcome::Breach(_)), "{name}");
+        std::assert_matches!(meaning(odd), ReplyOutcome::Breach(_), "{name}");
     }
 }

@@ -267,6 +267,6 @@ fn nothing_traced_proves_nothing() {
         assert!(is_open(&outcome), "{outcome:?}");
     }
     for finding in Invariants::skipped("the system does not trace") {
-        assert!(matches!(finding.outcome, Outcome::Skipped { .. }));
+        std::assert_matches!(finding.outcome, Outcome::Skipped { .. });
     }
 }

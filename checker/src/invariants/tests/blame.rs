@@ -33,7 +33,7 @@ fn a_quorum_is_counted_from_the_votes_of_complete_traces() {
     let mut alone = cluster(&[1]);
     assert!(is_violation(&outcome(&alone, Invariant::ElectionSafety)));
     alone.skip_seq(2).synced(2, 2);
-    assert!(matches!(outcome(&alone, Invariant::ElectionSafety), Outcome::Unknown { .. }));
+    std::assert_matches!(outcome(&alone, Invariant::ElectionSafety), Outcome::Unknown { .. });
 }
 
 #[test]
@@ -90,8 +90,7 @@ fn a_truncation_that_the_next_append_contradicts_is_a_tracing_fault() {
 
     nodes.append(2, 2, &[2]);
     let found = outcome(&nodes, Invariant::Monotonicity);
-    assert!(
-        matches!(&found, Outcome::Unknown { gaps } if gaps[0].contains("tracing fault")),
+    std::assert_matches!(&found, Outcome::Unknown { gaps } if gaps[0].contains("tracing fault"),
         "{found:?}"
     );
 }

@@ -231,5 +231,5 @@ fn eviction_makes_unknown_only_the_checks_that_need_the_entries() {
     assert_eq!(count_not_ok(judge_long(false)), 0);
     let outcomes = judge_long(true);
     assert!(!outcomes.iter().any(is_violation), "{outcomes:?}");
-    assert!(matches!(outcomes[LEADER_COMPLETENESS], Outcome::Unknown { .. }), "{outcomes:?}");
+    std::assert_matches!(outcomes[LEADER_COMPLETENESS], Outcome::Unknown { .. }, "{outcomes:?}");
 }

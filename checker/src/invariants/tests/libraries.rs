@@ -178,10 +178,10 @@ fn openrafts_leader_resumes_after_a_restart() {
         r#""last":0,"last_term":0,"granted_by":["n1","n3"]"#,
     );
     let findings = judge_with(&traces(&short), false);
-    assert!(matches!(
+    std::assert_matches!(
         findings[Invariant::LeaderCompleteness as usize].outcome,
         Outcome::Unknown { .. }
-    ));
+    );
 }
 
 #[test]

@@ -289,8 +289,7 @@ fn printed_states_prove_violations() {
         (SnapshotMatching, "another entry", "3 2 - follower 1 . 'snapshot_term':2"),
     ] {
         let outcome = &judge(script)[invariant as usize].1;
-        assert!(
-            matches!(outcome, Outcome::Violation { why, .. } if why.contains(expected)),
+        std::assert_matches!(outcome, Outcome::Violation { why, .. } if why.contains(expected),
             "{script}: {outcome:?}"
         );
     }
@@ -300,8 +299,7 @@ fn printed_states_prove_violations() {
 fn a_quorum_that_is_neither_printed_nor_refuted_is_unknown() {
     for voter in ["1 3 - follower 1 1", "1 2 - follower 1 12; 1 2 2 follower 1 12"] {
         let outcome = &judge(&format!("2 2 2 leader 1 12; {voter}"))[0].1;
-        assert!(
-            matches!(outcome, Outcome::Unknown { gaps } if gaps[0].contains("unless n1 or n3")),
+        std::assert_matches!(outcome, Outcome::Unknown { gaps } if gaps[0].contains("unless n1 or n3"),
             "{outcome:?}"
         );
     }

@@ -15,7 +15,7 @@ fn assert_accepted(lines: &str) {
     for _ in 0..2 {
         let (judgements, _) = script.judge();
         for outcome in judgements.into_iter().map(|it| it.outcome) {
-            assert!(matches!(outcome, Outcome::Valid | Outcome::Skipped { .. }), "{outcome:?}");
+            std::assert_matches!(outcome, Outcome::Valid | Outcome::Skipped { .. }, "{outcome:?}");
         }
         script.reorder();
     }

@@ -67,7 +67,7 @@ impl Oracle<'_> {
                 return None;
             }
         }
-        let newest = done.last().map(|last| last.state.clone()).unwrap_or_default();
+        let newest = done.last().map_or_default(|last| last.state.clone());
         let mut state = newest.clone();
         let mut sees = Lists::default();
         let mut is_complete = [true; KEYS];

@@ -74,25 +74,25 @@ fn bank_requires_a_constant_total_and_no_overdraft() {
         |reads: &[[(i64, EventKind, &str, Value); 2]]| check(CheckerKind::Bank, &reads.concat());
     let first = read("{\"0\":100,\"a:b, \\\"c\":0}");
     let moved = read("{\"0\":93,\"a:b, \\\"c\":7}");
-    assert!(matches!(check(&[first.clone(), moved.clone()]), CheckOutcome::Holds(_)));
+    std::assert_matches!(check(&[first.clone(), moved.clone()]), CheckOutcome::Holds(_));
     let (reason, lines) = why(check(&[first.clone(), moved, read("{\"0\":93,\"a:b, \\\"c\":8}")]));
     assert_eq!(
         (&*reason, &lines[..]),
         ("wrong total: the balances summed to 100, and later to 101", &[1, 5][..])
     );
     assert!(why(check(&[read("{0 101, 7 -1}")])).0.contains("account 7 holds -1"));
-    assert!(matches!(check(&[first.clone(), read("{\"0\":100}")]), CheckOutcome::Holds(_)));
+    std::assert_matches!(check(&[first.clone(), read("{\"0\":100}")]), CheckOutcome::Holds(_));
     assert!(why(check(&[first, read("{\"9\":100}")])).0.contains("unexpected account"));
-    assert!(matches!(check(&[]), CheckOutcome::Unknown(_)));
+    std::assert_matches!(check(&[]), CheckOutcome::Unknown(_));
     // Decimals are summed exactly, and any value can name an account. A non-numeric balance is not
     // a violation.
     let halves = [read("{[:a,1] 7.5,[:a,2] 2.50M}"), read("{[:a,1] 9.9,[:a,2] 0.1}")];
-    assert!(matches!(check(&halves), CheckOutcome::Holds(_)));
+    std::assert_matches!(check(&halves), CheckOutcome::Holds(_));
     let lost = [read("{:a 7.5}"), read("{:a 7.25}")];
     assert!(why(check(&lost)).0.ends_with("summed to 7.5, and later to 7.25"));
-    assert!(matches!(check(&[read("{:a \"7\"}")]), CheckOutcome::Unknown(_)));
+    std::assert_matches!(check(&[read("{:a \"7\"}")]), CheckOutcome::Unknown(_));
     // Accounts may be created late, but must not disappear.
-    assert!(matches!(check(&[read("{}"), read("{:a 1}")]), CheckOutcome::Holds(_)));
+    std::assert_matches!(check(&[read("{}"), read("{:a 1}")]), CheckOutcome::Holds(_));
     assert!(why(check(&[read("{:a 1}"), read("{}")])).0.contains("summed to 1, and later to 0"));
 }
 
@@ -107,13 +107,13 @@ fn long_fork_finds_incomparable_reads() {
     };
     let (none, one) = (|| Value::Null, || Value::Int(1));
     let growing = [read(none(), none()), read(one(), none()), read(one(), one())];
-    assert!(matches!(check(&growing), CheckOutcome::Holds(_)));
+    std::assert_matches!(check(&growing), CheckOutcome::Holds(_));
     assert_eq!(why(check(&[read(one(), none()), read(none(), one())])).1, [1, 3]);
     let write = || {
         done("write", Value::list([step("w", "x", one())]), Value::list([step("w", "x", one())]))
     };
-    assert!(matches!(check(&[write(), read(one(), none())]), CheckOutcome::Holds(_)));
-    assert!(matches!(check(&[write(), write(), read(one(), none())]), CheckOutcome::Unknown(_)));
+    std::assert_matches!(check(&[write(), read(one(), none())]), CheckOutcome::Holds(_));
+    std::assert_matches!(check(&[write(), write(), read(one(), none())]), CheckOutcome::Unknown(_));
 }
 
 #[test]
@@ -123,15 +123,15 @@ fn causal_reverse_finds_a_write_visible_before_its_predecessor() {
     let check = |parts: &[[(i64, EventKind, &str, Value); 2]]| {
         check(CheckerKind::CausalReverse, &parts.concat())
     };
-    assert!(matches!(
+    std::assert_matches!(
         check(&[write(1), write(2), read(list([1])), read(list([2, 1]))]),
         CheckOutcome::Holds(_)
-    ));
+    );
     assert_eq!(why(check(&[write(1), write(2), read(list([2]))])).1, [1, 3, 5]);
     // An indeterminate write took effect if a read observed it.
     let unknown = [(1, Invoke, "write", 2.into()), (1, Info, "write", 2.into())];
     assert_eq!(why(check(&[write(1), unknown, read(list([2]))])).1, [1, 3, 5]);
-    assert!(matches!(check(&[write(1), write(1), read(list([1]))]), CheckOutcome::Unknown(_)));
+    std::assert_matches!(check(&[write(1), write(1), read(list([1]))]), CheckOutcome::Unknown(_));
     // Concurrent writes may become visible in either order.
     let events = [
         (0, Invoke, "write", 1.into()),
@@ -141,10 +141,10 @@ fn causal_reverse_finds_a_write_visible_before_its_predecessor() {
         (0, Invoke, "read", Value::Null),
         (0, Done, "read", list([2])),
     ];
-    assert!(matches!(
+    std::assert_matches!(
         super::tests::check(CheckerKind::CausalReverse, &events),
         CheckOutcome::Holds(_)
-    ));
+    );
 }
 
 #[test]
@@ -154,15 +154,15 @@ fn set_full_finds_lost_and_duplicate_elements() {
     let check =
         |parts: &[[(i64, EventKind, &str, Value); 2]]| check(CheckerKind::SetFull, &parts.concat());
     // An element that becomes visible late is not lost.
-    assert!(matches!(
+    std::assert_matches!(
         check(&[add(1), read(list([])), add(2), read(list([1, 2]))]),
         CheckOutcome::Holds(_)
-    ));
+    );
     let (reason, lines) = why(check(&[add(1), add(2), read(list([1, 2])), read(list([1]))]));
     assert!(reason.starts_with("lost elements: the last read lacks 2,"), "{reason}");
     assert_eq!(lines, [3, 7]);
     assert!(why(check(&[add(1), read(list([1, 1]))])).0.contains("twice"));
-    assert!(matches!(check(&[add(1)]), CheckOutcome::Unknown(_)));
+    std::assert_matches!(check(&[add(1)]), CheckOutcome::Unknown(_));
 }
 
 #[test]
@@ -173,30 +173,39 @@ fn total_queue_finds_lost_and_unexpected_elements() {
     let check = |parts: &[[(i64, EventKind, &str, Value); 2]]| {
         check(CheckerKind::TotalQueue, &parts.concat())
     };
-    assert!(matches!(
+    std::assert_matches!(
         check(&[put(1), put(2), take(2.into()), drain(list([1]))]),
         CheckOutcome::Holds(_)
-    ));
+    );
     // Duplicates are allowed.
-    assert!(matches!(check(&[put(1), take(1.into()), drain(list([1]))]), CheckOutcome::Holds(_)));
+    std::assert_matches!(
+        check(&[put(1), take(1.into()), drain(list([1]))]),
+        CheckOutcome::Holds(_)
+    );
     assert_eq!(why(check(&[put(1), put(2), drain(list([1]))])).1, [3]);
     assert!(why(check(&[put(1), take(7.into())])).0.contains("never added"));
-    assert!(matches!(check(&[put(1), put(2), take(1.into())]), CheckOutcome::Unknown(_)));
+    std::assert_matches!(check(&[put(1), put(2), take(1.into())]), CheckOutcome::Unknown(_));
     // A value may be enqueued twice. A loss is certain only if the queue was found empty
     // afterwards.
     assert_eq!(why(check(&[put(1), put(1), drain(list([1]))])).1, [3]);
     let refused = [(1, Invoke, "dequeue", Value::Null), (1, Fail, "dequeue", Value::Null)];
-    assert!(matches!(check(&[put(1), refused]), CheckOutcome::Unknown(_)));
+    std::assert_matches!(check(&[put(1), refused]), CheckOutcome::Unknown(_));
     let lost = [(1, Invoke, "dequeue", Value::Null), (1, Info, "dequeue", Value::Null)];
-    assert!(matches!(check(&[put(1), lost, take(Value::Null), put(2)]), CheckOutcome::Unknown(_)));
+    std::assert_matches!(
+        check(&[put(1), lost, take(Value::Null), put(2)]),
+        CheckOutcome::Unknown(_)
+    );
     let crashed = [(1, Invoke, "dequeue", Value::Null), (1, Info, "dequeue", Value::Null)];
-    assert!(matches!(check(&[put(1), crashed.clone(), drain(list([]))]), CheckOutcome::Unknown(_)));
-    assert!(matches!(
+    std::assert_matches!(
+        check(&[put(1), crashed.clone(), drain(list([]))]),
+        CheckOutcome::Unknown(_)
+    );
+    std::assert_matches!(
         check(&[put(1), put(2), crashed, drain(list([]))]),
         CheckOutcome::Violated { .. }
-    ));
+    );
     let failed = [(1, Invoke, "enqueue", 1.into()), (1, Fail, "enqueue", 1.into())];
-    assert!(matches!(check(&[failed, put(2), drain(list([2]))]), CheckOutcome::Holds(_)));
+    std::assert_matches!(check(&[failed, put(2), drain(list([2]))]), CheckOutcome::Holds(_));
 }
 
 #[test]
@@ -214,7 +223,7 @@ fn unique_ids_finds_a_duplicate() {
     let check = |parts: &[[(i64, EventKind, &str, Value); 2]]| {
         check(CheckerKind::UniqueIds, &parts.concat())
     };
-    assert!(matches!(check(&[give(1), give(2)]), CheckOutcome::Holds(_)));
+    std::assert_matches!(check(&[give(1), give(2)]), CheckOutcome::Holds(_));
     assert_eq!(
         why(check(&[give(1), give(2), give(1)])),
         ("1 was generated twice".to_owned(), vec![1, 5])
@@ -250,7 +259,7 @@ fn a_lock_has_one_holder_at_a_time() {
         check(CheckerKind::Lock, &parts.concat())
     };
     let valid = [acquire(0, 1), release(0, 1), acquire(1, 2), release(1, 2), acquire(0, 5)];
-    assert!(matches!(check(&valid), CheckOutcome::Holds(_)));
+    std::assert_matches!(check(&valid), CheckOutcome::Holds(_));
     let (reason, lines) = why(check(&[acquire(0, 1), acquire(1, 2), release(0, 1)]));
     assert!(reason.starts_with("mutual exclusion violated"), "{reason}");
     assert_eq!(lines, [1, 3]);
@@ -261,7 +270,7 @@ fn a_lock_has_one_holder_at_a_time() {
     assert!(
         why(check(&again)).0.starts_with("fencing tokens do not increase: 2 was followed by 1")
     );
-    assert!(matches!(check(&[]), CheckOutcome::Unknown(_)));
+    std::assert_matches!(check(&[]), CheckOutcome::Unknown(_));
 }
 
 #[test]
@@ -271,7 +280,7 @@ fn an_indeterminate_release_may_free_the_lock() {
         let first = [(0, Invoke, "release", token.clone()), (0, end, "release", token)];
         [acquire(0, 1), first, acquire(1, 2)].concat()
     };
-    assert!(matches!(check(CheckerKind::Lock, &events(Info)), CheckOutcome::Holds(_)));
+    std::assert_matches!(check(CheckerKind::Lock, &events(Info)), CheckOutcome::Holds(_));
     // A failed release does not free the lock.
     assert_eq!(why(check(CheckerKind::Lock, &events(Fail))).1, [1, 5]);
 }
@@ -290,15 +299,15 @@ fn a_refusal_requires_a_possible_holder() {
     };
     let refused = [(5, Invoke, "acquire", Value::Null), (5, Fail, "acquire", Value::Null)];
     let (held, free) = (acquire(0, 1), release(0, 1));
-    assert!(matches!(judged(&[&held, &refused, &free]), CheckOutcome::Holds(_)));
+    std::assert_matches!(judged(&[&held, &refused, &free]), CheckOutcome::Holds(_));
     // The refused acquire overlaps the release.
     let during = [refused[0].clone(), free[0].clone(), free[1].clone(), refused[1].clone()];
-    assert!(matches!(judged(&[&held, &during]), CheckOutcome::Holds(_)));
+    std::assert_matches!(judged(&[&held, &during]), CheckOutcome::Holds(_));
     assert_eq!(why(judged(&[&held, &free, &refused])).1, [5]);
     assert_eq!(why(judged(&[&refused])).1, [1]);
     // An indeterminate acquire may hold the lock.
     let unknown = [(7, Invoke, "acquire", Value::Null), (7, Info, "acquire", Value::Null)];
-    assert!(matches!(judged(&[&unknown, &held, &free, &refused]), CheckOutcome::Holds(_)));
+    std::assert_matches!(judged(&[&unknown, &held, &free, &refused]), CheckOutcome::Holds(_));
 }
 
 fn changes(first: i64, values: &[i64]) -> Value {
@@ -320,7 +329,7 @@ fn watchers_see_every_change_once_in_one_order() {
     };
     let valid =
         [watch(0, changes(1, &[10, 20])), watch(2, changes(3, &[30])), watch(1, changes(2, &[20]))];
-    assert!(matches!(with(&valid), CheckOutcome::Holds(_)));
+    std::assert_matches!(with(&valid), CheckOutcome::Holds(_));
     for (watches, expected) in [
         (vec![watch(0, changes(2, &[20]))], "after 0 changes, change 2 was returned"),
         (vec![watch(0, changes(1, &[10])), watch(0, changes(1, &[20]))], "change 1 was 10 for one"),
@@ -336,7 +345,7 @@ fn watchers_see_every_change_once_in_one_order() {
         assert!(reason.contains(expected), "{reason}");
     }
     // A hole in the observed sequence may hide the missing changes.
-    assert!(matches!(with(&[watch(1, changes(2, &[30]))]), CheckOutcome::Holds(_)));
+    std::assert_matches!(with(&[watch(1, changes(2, &[30]))]), CheckOutcome::Holds(_));
     let early = [watch(0, changes(1, &[10])), append(10)];
     assert!(why(check(&early)).0.contains("seen before it was appended"));
 }
@@ -355,7 +364,7 @@ fn an_unseen_change_is_lost_only_after_convergence() {
         checker.conclude(&|_| has_settled).answer
     };
     assert!(why(judged(true)).0.contains("still lacks 10"));
-    assert!(matches!(judged(false), CheckOutcome::Unknown(_)));
+    std::assert_matches!(judged(false), CheckOutcome::Unknown(_));
 }
 
 #[test]
@@ -365,7 +374,7 @@ fn ledger_requires_a_total_of_zero() {
         |reads: &[[(i64, EventKind, &str, Value); 2]]| check(CheckerKind::Ledger, &reads.concat());
     let valid =
         [read("{\"a\":null}"), read("{\"a\":-4,\"b\":4}"), read("{\"a\":0,\"b\":1,\"c\":-1}")];
-    assert!(matches!(check(&valid), CheckOutcome::Holds(_)));
+    std::assert_matches!(check(&valid), CheckOutcome::Holds(_));
     // The total must be 0, not merely constant.
     assert!(why(check(&[read("{\"a\":-4}"), read("{\"a\":-4}")])).0.ends_with("and later to -4"));
 }
@@ -384,21 +393,21 @@ fn g_set_and_pn_counter_require_convergence() {
     };
     // Only final reads must be complete.
     let valid = [add(1), read(1, list([])), add(2), read(1, list([2])), read(1, list([2, 1]))];
-    assert!(matches!(set(&valid), CheckOutcome::Holds(_)));
+    std::assert_matches!(set(&valid), CheckOutcome::Holds(_));
     let lost = [add(1), add(2), read(1, list([1, 2])), read(2, list([2]))];
     assert!(why(set(&lost)).0.contains("lacks 1 of 2 elements, such as 1"));
     assert!(why(set(&[add(1), read(1, list([1, 3]))])).0.contains("3, which was never added"));
     // The replica may have caught up before the read that failed.
-    assert!(matches!(set(&[add(1), read(1, list([])), failed(1)]), CheckOutcome::Unknown(_)));
+    std::assert_matches!(set(&[add(1), read(1, list([])), failed(1)]), CheckOutcome::Unknown(_));
     // An indeterminate add took effect if a read observed it.
     let unknown = [(5, Invoke, "add", 7.into()), (5, Info, "add", 7.into())];
-    assert!(matches!(set(&[unknown.clone(), read(1, list([]))]), CheckOutcome::Holds(_)));
+    std::assert_matches!(set(&[unknown.clone(), read(1, list([]))]), CheckOutcome::Holds(_));
     assert!(why(set(&[unknown, read(1, list([7])), read(2, list([]))])).0.contains("such as 7"));
 
     let counter = |parts: &[[(i64, EventKind, &'static str, Value); 2]]| {
         check(CheckerKind::PnCounter, &parts.concat())
     };
-    assert!(matches!(counter(&[add(3), add(-1), read(1, 2.into())]), CheckOutcome::Holds(_)));
+    std::assert_matches!(counter(&[add(3), add(-1), read(1, 2.into())]), CheckOutcome::Holds(_));
     let (reason, _) = why(counter(&[add(3), read(1, 2.into())]));
     assert!(reason.contains("returned 2, but adds totalling 3 were acknowledged"), "{reason}");
     let indeterminate = [(5, Invoke, "add", 7.into()), (5, Info, "add", 7.into())];
@@ -406,7 +415,7 @@ fn g_set_and_pn_counter_require_convergence() {
         let answer = counter(&[add(3), indeterminate.clone(), read(1, sum.into())]);
         assert_eq!(matches!(answer, CheckOutcome::Holds(_)), holds, "{sum}");
     }
-    assert!(matches!(counter(&[read(1, Value::Null)]), CheckOutcome::Holds(_)));
+    std::assert_matches!(counter(&[read(1, Value::Null)]), CheckOutcome::Holds(_));
 }
 
 #[test]
@@ -424,7 +433,7 @@ fn kafka_checks_offsets_polls_and_commits() {
     // Offsets may have gaps, and a poll may return only a prefix.
     let valid =
         [poll(0, pairs(&[[0, 10]])), poll(1, pairs(&[[1, 20], [4, 30]])), poll(5, list([]))];
-    assert!(matches!(with(&valid), CheckOutcome::Holds(_)));
+    std::assert_matches!(with(&valid), CheckOutcome::Holds(_));
     for (polls, expected) in [
         (vec![poll(0, pairs(&[[0, 10], [4, 30]]))], "skipped offset 1"),
         (vec![poll(0, pairs(&[[0, 20]]))], "offset 0 has two messages"),
@@ -443,17 +452,17 @@ fn kafka_checks_offsets_polls_and_commits() {
     let committed = |offset: i64| done("committed", Value::Null, offset.into());
     // Some systems store the last offset read, others the next offset to read.
     let valid = [committed(0), commit(1), committed(1), committed(2), committed(0)];
-    assert!(matches!(with(&valid), CheckOutcome::Holds(_)));
+    std::assert_matches!(with(&valid), CheckOutcome::Holds(_));
     let unknown = [(1, Invoke, "commit", 4.into()), (1, Info, "commit", 4.into())];
-    assert!(matches!(with(&[unknown, committed(4)]), CheckOutcome::Holds(_)));
+    std::assert_matches!(with(&[unknown, committed(4)]), CheckOutcome::Holds(_));
     assert!(why(with(&[commit(1), committed(4)])).0.contains("had committed offset 1 at most"));
     assert!(why(with(&[committed(1), commit(1)])).0.contains("had committed nothing"));
     // A retried send makes the message ambiguous.
     let failed = [(1, Invoke, "send", 10.into()), (1, Fail, "send", 10.into())];
-    assert!(matches!(
+    std::assert_matches!(
         check(&[send(10, 0), failed, poll(0, pairs(&[[0, 10]]))]),
         CheckOutcome::Unknown(_)
-    ));
+    );
 }
 
 #[test]

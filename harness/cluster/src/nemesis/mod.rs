@@ -320,7 +320,7 @@ pub fn unknown(name: &str, others: &[&'static str]) -> String {
 /// A name is unknown.
 pub fn select(names: &[String]) -> Result<Vec<&'static FaultKind>, String> {
     let all = all();
-    for name in names.iter().map(|it| it.strip_prefix(results::scenario::OFF).unwrap_or(it)) {
+    for name in names.iter().map(|it| it.trim_prefix(results::scenario::OFF)) {
         let known = name == "all" || name == "none" || all.iter().any(|kind| kind.is_called(name));
         if !known {
             return Err(unknown(name, &["all", "none"]));

@@ -350,8 +350,8 @@ mod tests {
     fn too_many_nodes_and_duplicate_ids_are_rejected() {
         let subnet = Subnet::claim(entropy(17)).unwrap();
         let error = lay_out(&subnet, &nodes(121)).unwrap_err();
-        assert!(matches!(error, AddressError::TooManyNodes { nodes: 121 }));
+        std::assert_matches!(error, AddressError::TooManyNodes { nodes: 121 });
         let error = lay_out(&subnet, &["n1".into(), "n1".into()]).unwrap_err();
-        assert!(matches!(error, AddressError::DuplicateName { .. }), "{error}");
+        std::assert_matches!(error, AddressError::DuplicateName { .. }, "{error}");
     }
 }

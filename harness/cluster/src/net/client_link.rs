@@ -176,7 +176,7 @@ impl LineReceiver {
     pub async fn recv(&mut self) -> Result<String, RecvError> {
         loop {
             if let Some(line) = self.decoder.next_frame().map_err(RecvError::TooLong)? {
-                let line = line.strip_suffix(b"\n").unwrap_or(line);
+                let line = line.trim_suffix(b"\n");
                 return match std::str::from_utf8(line) {
                     Ok(line) => Ok(line.to_owned()),
                     Err(_) => Err(RecvError::NotUtf8),

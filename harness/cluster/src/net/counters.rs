@@ -58,6 +58,6 @@ impl CounterRegistry {
 
     pub(super) fn snapshot(&self, fault: FaultId) -> FaultCounters {
         let by_fault = self.by_fault.lock().unwrap_or_else(PoisonError::into_inner);
-        by_fault.get(&fault).map(|live| live.snapshot()).unwrap_or_default()
+        by_fault.get(&fault).map_or_default(|live| live.snapshot())
     }
 }

@@ -162,7 +162,7 @@ impl Network {
             sink,
             table: watch::Sender::new(published),
             links,
-            namespaces: namespaces.as_ref().map(|it| it.nodes.clone()).unwrap_or_default(),
+            namespaces: namespaces.as_ref().map_or_default(|it| it.nodes.clone()),
             open: OpenConnections::default(),
             counters,
             firewall: Arc::new(firewall),

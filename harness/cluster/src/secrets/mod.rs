@@ -67,7 +67,7 @@ impl Secrets {
     /// None are found if the manifest is unreadable. A note names those that are no longer known.
     pub fn of_run(run: &RunDir) -> Secrets {
         let of = |it: Manifest| Secrets::search_run(run, &it, &seen::all()).secrets;
-        Manifest::read(&run.manifest()).map(of).unwrap_or_default()
+        Manifest::read(&run.manifest()).map_or_default(of)
     }
 
     /// Looks in a run's sources and among the `known` values, and for the rest in the run's files.

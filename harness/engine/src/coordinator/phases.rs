@@ -303,7 +303,7 @@ impl Coordinator {
             return None;
         }
 
-        let time = self.recovery.confirmation.map(|it| it.time()).unwrap_or_default();
+        let time = self.recovery.confirmation.map_or_default(|it| it.time());
         Some(Phase::Settling { until: now.saturating_add(nanos(time.min(self.recovery.limit))) })
     }
 

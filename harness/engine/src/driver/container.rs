@@ -41,8 +41,7 @@ pub static LIBRARIES: LazyLock<Vec<PathBuf>> = LazyLock::new(|| {
     let mut ldd = Command::new("/proc/self/exe");
     ldd.arg("--version").env("LD_TRACE_LOADED_OBJECTS", "1").stdout(Stdio::piped());
     let output = tracer::spawn(&mut ldd).and_then(|it| it.wait_with_output());
-    let text =
-        output.map(|it| String::from_utf8_lossy(&it.stdout).into_owned()).unwrap_or_default();
+    let text = output.map_or_default(|it| String::from_utf8_lossy_owned(it.stdout));
     text.lines().filter_map(|it| Some(it.get(it.find('/')?..it.rfind(" (")?)?.into())).collect()
 });
 

@@ -82,7 +82,7 @@ impl Launcher {
             }
         };
 
-        let mut tool = self.system.api.as_ref().map(|it| it.tool.clone()).unwrap_or_default();
+        let mut tool = self.system.api.as_ref().map_or_default(|it| it.tool.clone());
         tool.run
             .iter_mut()
             .chain([&mut tool.stdin])

@@ -449,7 +449,7 @@ mod tests {
             assert_eq!(answer(&mut check, incarnation, HELLO_OK), None);
             assert_eq!(check.question(incarnation), Question::Ask(Request::Status {}.into()));
             let status = answer(&mut check, incarnation, STATUS_OK);
-            assert!(matches!(status, Some(Report::Status(status)) if status.term == 1));
+            std::assert_matches!(status, Some(Report::Status(status)) if status.term == 1);
             assert_eq!(report(check.unanswered(incarnation, "")), Some(Report::Silent));
         }
     }
@@ -479,7 +479,7 @@ mod tests {
         assert_eq!(check.question(0), status);
         assert_eq!(report(check.unanswered(0, "")), Some(Report::Silent));
         assert_eq!(check.question(0), status);
-        assert!(matches!(answer(&mut check, 0, STATUS_OK), Some(Report::Status(_))));
+        std::assert_matches!(answer(&mut check, 0, STATUS_OK), Some(Report::Status(_)));
     }
 
     #[test]
@@ -516,7 +516,7 @@ mod tests {
             if check.question(incarnation) == Question::Ask(read()) {
                 answer(&mut check, incarnation, &error(20));
             }
-            assert!(matches!(check.question(incarnation), Question::Known(_)));
+            std::assert_matches!(check.question(incarnation), Question::Known(_));
         }
     }
 

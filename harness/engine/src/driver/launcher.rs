@@ -97,7 +97,7 @@ impl Launcher {
     /// The fixed variables of a built-in system, which a program's own override.
     pub(super) fn base_env(&self) -> BTreeMap<String, String> {
         let host = self.surroundings.host.as_ref().filter(|it| !it.mounts.is_empty());
-        host.map(|it| it.env.clone()).unwrap_or_default()
+        host.map_or_default(|it| it.env.clone())
     }
 
     /// The environment of a tracee. Only those that the user names may vary between runs.

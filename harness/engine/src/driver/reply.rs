@@ -184,9 +184,9 @@ mod tests {
         let read = |body: &str| Expected::Any.parse(line(body).as_bytes());
         let answer = read(r#"{"type":"poll_ok","in_reply_to":3,"msgs":{}}"#).unwrap();
         assert_eq!(answer.in_reply_to, Some(3));
-        assert!(matches!(answer.reply, AnyReply::Other(body) if body["type"] == "poll_ok"));
+        std::assert_matches!(answer.reply, AnyReply::Other(body) if body["type"] == "poll_ok");
         let error = read(r#"{"type":"error","in_reply_to":3,"code":11}"#).unwrap().reply;
-        assert!(matches!(error, AnyReply::Known(Reply::Error { code: 11, .. })));
+        std::assert_matches!(error, AnyReply::Known(Reply::Error { code: 11, .. }));
         assert!(read(r#"{"in_reply_to":3}"#).is_err());
         assert!(Expected::Known.parse(line(r#"{"type":"poll_ok"}"#).as_bytes()).is_err());
     }

@@ -79,7 +79,7 @@ impl Output {
     /// Without a heap dump, only the dump at SIGQUIT shows a cycle of `java.util.concurrent` locks.
     fn blocked(&self) -> Vec<Task> {
         let platform = self.blocked_platform_threads();
-        let all = self.virtual_threads.as_ref().map(VirtualThreads::blocked).unwrap_or_default();
+        let all = self.virtual_threads.as_ref().map_or_default(VirtualThreads::blocked);
 
         let holders = |tasks: &[Task]| tasks.iter().filter(|it| it.holder.is_some()).count();
         if all.is_empty() || holders(&all) < holders(&platform) { platform } else { all }

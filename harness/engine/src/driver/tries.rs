@@ -251,7 +251,7 @@ mod tests {
                 "{events:?}"
             );
             assert!(reply(&mut tries, 1, 0, false, body).is_empty());
-            assert!(matches!(reply(&mut tries, 2, 0, false, OK)[..], [Event::Answered { .. }]));
+            std::assert_matches!(reply(&mut tries, 2, 0, false, OK)[..], [Event::Answered { .. }]);
         }
     }
 
@@ -271,7 +271,7 @@ mod tests {
         assert_eq!(sent(tries.refused(0, 4, &id)), None, "another copy has reached it");
         assert!(tries.hang_up(0, 1, &id).is_empty(), "an earlier incarnation");
         assert_eq!(tries.hang_up(0, 2, &id).len(), 1);
-        assert!(matches!(reply(&mut tries, 4, 0, false, OK)[..], [Event::AnsweredLate { .. }]));
+        std::assert_matches!(reply(&mut tries, 4, 0, false, OK)[..], [Event::AnsweredLate { .. }]);
         assert!(tries.is_known(0, 4) && !tries.is_known(0, 5) && !tries.is_known(0, 0));
     }
 
@@ -314,6 +314,6 @@ mod tests {
         tries.answered(0, 1, &decision(0));
         tries.answered(0, 1, &decision(1));
         assert!(tries.hang_up(0, 0, &id).is_empty());
-        assert!(matches!(reply(&mut tries, 1, 0, false, OK)[..], [Event::Answered { .. }]));
+        std::assert_matches!(reply(&mut tries, 1, 0, false, OK)[..], [Event::Answered { .. }]);
     }
 }

@@ -83,7 +83,7 @@ impl VirtualThreads {
     /// The threads that waited for a lock, or held one up, in both dumps; none unless one is virtual.
     pub(super) fn blocked(&self) -> Vec<Task> {
         let heap = self.heap_dump.as_ref().and_then(Request::output);
-        let owners = heap.map(|it| lock_owners(&it)).unwrap_or_default();
+        let owners = heap.map_or_default(|it| lock_owners(&it));
 
         let texts = self.thread_dumps.iter().filter_map(Request::text);
         match &mut Vec::from_iter(texts.map(|it| FileDump::parse(&it).blocked(&owners)))[..] {
@@ -149,7 +149,7 @@ impl Request {
     }
 
     fn text(&self) -> Option<String> {
-        self.output().map(|it| String::from_utf8_lossy(&it).into_owned())
+        self.output().map(String::from_utf8_lossy_owned)
     }
 }
 

@@ -70,7 +70,7 @@ impl Access {
 
 /// The words ` at NODE`, if the node is known.
 pub fn at(node: Option<&str>) -> String {
-    node.map(|it| format!(" at {it}")).unwrap_or_default()
+    node.map_or_default(|it| format!(" at {it}"))
 }
 
 /// A key as a headline names it.

@@ -13,7 +13,7 @@ use crate::finding::Checked;
 /// Withdraws verdicts that skipped operations could overturn, and reports what is missing.
 pub fn qualify(checks: &mut Vec<Checked>, tally: &Tally) {
     if tally.skipped > 0 {
-        let name = checks.first().map(|check| check.name.clone()).unwrap_or_default();
+        let name = checks.first().map_or_default(|check| check.name.clone());
         let mut withdrawn = Check { name, ..findings::of_other_processes(tally.skipped) };
         if tally.invoked > 0 {
             withdrawn.reason =

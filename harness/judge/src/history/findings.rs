@@ -111,7 +111,7 @@ fn places(operation: &Operation) -> Vec<u64> {
 }
 
 pub fn of_violation(violation: &Violation, anomaly: &str, entries: &Entries) -> Finding {
-    let key = violation.key.as_ref().map(|key| format!("key {key}: ")).unwrap_or_default();
+    let key = violation.key.as_ref().map_or_default(|key| format!("key {key}: "));
     let reason = format!("{key}{}", violation.why);
     let mut evidence = Evidence::of_operations(&violation.operations);
     evidence.add_notes(violation.operations.iter().map(|it| entries.get(&it.invoked.line)));

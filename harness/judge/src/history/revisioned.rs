@@ -274,7 +274,7 @@ fn nodes(source: &HistorySource, lines: &BTreeSet<u64>) -> BTreeMap<u64, NodeId>
         nodes.extend(messages.node.filter(|_| lines.contains(&line)).map(|node| (line, node)));
         ControlFlow::Continue(())
     });
-    read.map(|()| nodes).unwrap_or_default()
+    read.map_or_default(|()| nodes)
 }
 
 /// Describes an operation. If the history consists of several files, names the operation's file and

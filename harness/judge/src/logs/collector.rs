@@ -277,7 +277,7 @@ impl Collector {
     }
 
     fn place(&self) -> String {
-        self.files.last().map(|it| it.place(self.reading.number)).unwrap_or_default()
+        self.files.last().map_or_default(|it| it.place(self.reading.number))
     }
 }
 

@@ -108,10 +108,10 @@ fn each_rule_has_its_signature_and_hides_no_other() {
 #[test]
 fn only_a_defect_that_no_violation_explains_makes_the_findings_partial() {
     let truncates = regressions("2 3 1 1 follower 1 -");
-    assert!(matches!(truncates.examined, Examined::UpTo { .. }), "{truncates:?}");
+    std::assert_matches!(truncates.examined, Examined::UpTo { .. }, "{truncates:?}");
 
     let is_malformed = regressions(&format!("{LOSES_VOTE}; 1 4 1 1 leader 1 1 snapshot_index=1"));
-    assert!(matches!(is_malformed.examined, Examined::Partial { .. }), "{is_malformed:?}");
+    std::assert_matches!(is_malformed.examined, Examined::Partial { .. }, "{is_malformed:?}");
 }
 
 #[test]

@@ -81,7 +81,7 @@ impl Collector {
         let usable = if self.failure.is_none() { &self.segments[..] } else { &[] };
         let clusters = clusters::of(usable, &self.files);
         let records = self.records.as_ref().filter(|_| self.failure.is_none());
-        let groups = records.map(|it| it.groups(&self.files)).unwrap_or_default();
+        let groups = records.map_or_default(|it| it.groups(&self.files));
         let mut judge = Judge {
             files: &self.files,
             known,
@@ -99,7 +99,7 @@ impl Collector {
         for file in self.files.iter().filter(|it| it.is_truncated) {
             judge.limits.note("the rest of truncated files", 1, || results::shown(&file.path));
         }
-        for file in records.map(|it| it.silent_files(&self.files)).unwrap_or_default() {
+        for file in records.map_or_default(|it| it.silent_files(&self.files)) {
             let name = results::shown(&file.path);
             judge.problems.extend(
                 file.is_truncated.then(|| format!("{name} is truncated before any election")),

@@ -268,8 +268,7 @@ mod tests {
         ];
         for (logs, anomaly, words) in cases {
             let found = anomalies(&logs);
-            assert!(
-                matches!(&found[..], [(name, event)] if *name == anomaly && event.contains(words)),
+            std::assert_matches!(&found[..], [(name, event)] if *name == anomaly && event.contains(words),
                 "{found:?}"
             );
         }

@@ -57,7 +57,7 @@ impl HistoryRules {
 
 pub fn describe(failure: &CommandFailure) -> String {
     let CommandFailure { name, invocation, status, time, log_tail, .. } = failure;
-    let said = crash_log::cause(log_tail).map(|line| format!(": {line}")).unwrap_or_default();
+    let said = crash_log::cause(log_tail).map_or_default(|line| format!(": {line}"));
     format!("{name}#{invocation} failed {:.3} s into the run ({status}){said}", *time as f64 / 1e9)
 }
 

@@ -63,9 +63,8 @@ impl Exit {
     fn finding(&self) -> Finding {
         let UnexpectedExit { node, incarnation, status, time, log_tail, .. } = &self.exit;
         let subject = if self.is_of_child { "a child process of node" } else { "node" };
-        let origin =
-            self.signature.as_ref().map(|it| format!(", after {}", it.cause())).unwrap_or_default();
-        let said = crash_log::cause(log_tail).map(|line| format!(": {line}")).unwrap_or_default();
+        let origin = self.signature.as_ref().map_or_default(|it| format!(", after {}", it.cause()));
+        let said = crash_log::cause(log_tail).map_or_default(|line| format!(": {line}"));
         let (who, seconds) = (with_restart(node, *incarnation), *time as f64 / 1e9);
         let reason = format!(
             "{subject} {who} exited unexpectedly {seconds:.3} s into the run{origin}: {status}{said}"

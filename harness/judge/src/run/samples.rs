@@ -94,7 +94,7 @@ fn add_roles(run: &RunDir, manifest: &Manifest, damage: &FileDamage, checks: &mu
     }
     // Read errors are ignored: an unreadable fault log or sample file can only remove evidence.
     let faults = results::fault_log::read_fault_log(&run.faults());
-    let faults = faults.map(|log| log.records).unwrap_or_default();
+    let faults = faults.map_or_default(|log| log.records);
     let Ok(samples) = status_log::read_samples(&run.statuses(), &faults) else { return };
     let samples = samples.with_several_leaders_a_term(manifest.several_leaders_a_term);
     for check in checks.iter_mut().filter(|check| check.verdict == CheckVerdict::Skipped) {

@@ -74,6 +74,6 @@ mod tests {
         }
         let found = causes(&old).remove(0);
         assert_eq!(found.signature.to_string(), "linearizable");
-        assert!(matches!(examined(&old, &found), Examined::Partial { .. }));
+        std::assert_matches!(examined(&old, &found), Examined::Partial { .. });
     }
 }

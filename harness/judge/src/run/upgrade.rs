@@ -25,7 +25,7 @@ pub fn check(manifest: &Manifest, faults: &[FaultEvent]) -> Option<Check> {
             Vec::from_iter(members.iter().filter(|it| !has_switched(it)).map(NodeId::as_str));
         if !missing.is_empty() {
             let why = events().find_map(FaultEvent::skip_reason);
-            let why = why.map(|why| format!(": {why}")).unwrap_or_default();
+            let why = why.map_or_default(|why| format!(": {why}"));
             let reason = format!("{} did not complete {what}{why}", missing.join(", "));
             return Some(Check::new("upgrade", CheckVerdict::Unknown, reason));
         }

@@ -42,7 +42,7 @@ pub fn of(message: &str, previous: Option<&str>, exit_code: Option<&str>) -> Str
 /// The detail of an abort without a diagnostic, whose helper may have logged a code last.
 pub fn of_abort(log: &[String]) -> String {
     let last = log.last().filter(|it| is_generic(it) && !codes(it).is_empty());
-    last.map(|it| of(it, None, None)).unwrap_or_default()
+    last.map_or_default(|it| of(it, None, None))
 }
 
 /// Splits the text of a cause from its detail, which is in brackets.

@@ -125,10 +125,7 @@ impl Signature {
 
     /// The same, at the place that a log shows.
     fn at(self, place: Option<crash_log::Place>) -> Signature {
-        Signature {
-            place: place.map(|it| place::of_log(&it, &self.cause)).unwrap_or_default(),
-            ..self
-        }
+        Signature { place: place.map_or_default(|it| place::of_log(&it, &self.cause)), ..self }
     }
 
     /// The same, at the place that the tracer saw, unless it has one.
@@ -164,9 +161,7 @@ impl Signature {
         let first = reason.split("; ").flat_map(|it| it.split(": ")).next().unwrap_or_default();
         let mut clause = text::of(first);
 
-        let log = Vec::from_iter(
-            reason.lines().skip(1).map(|it| it.strip_prefix("  ").unwrap_or(it).to_owned()),
-        );
+        let log = Vec::from_iter(reason.lines().skip(1).map(|it| it.trim_prefix("  ").to_owned()));
         if !log.is_empty() {
             let exit = Signature::of_exit("exit code 1", &log).at(None);
             if !exit.is_vague() || first.contains("exit code") {
@@ -233,7 +228,7 @@ impl Signature {
             && crash_log::identify(log)
                 .or_else(|| crash_log::identify_plain(log, false))
                 .is_some_and(|it| !it.to_lowercase().contains("warn"));
-        let offset = crash.offset.map(|it| format!(" [offset {it}]")).unwrap_or_default();
+        let offset = crash.offset.map_or_default(|it| format!(" [offset {it}]"));
         let cause = text::of(&format!("{} in {}{offset}", crash.signal, crash.place));
         let detail = if crash.signal == "SIGABRT" { detail::of_abort(log) } else { String::new() };
         (!has_reason && !crash.place.is_empty() && !crash_log::is_distinctive(log, &crash.place))

@@ -270,7 +270,7 @@ impl Attributor<'_> {
         };
 
         // The rate is that of the trials' scenario, whose steps are tied to roles.
-        let other_seeds = Some(example.map(|_| conclusion.rates.candidate).unwrap_or_default());
+        let other_seeds = Some(example.map_or_default(|_| conclusion.rates.candidate));
         let shrunk = Shrunk {
             script: None,
             path: self.out.to_owned(),

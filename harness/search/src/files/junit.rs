@@ -100,7 +100,7 @@ impl Status {
         Some(match self {
             Status::Passed => return None,
             Status::Failed { message, kind, details } => {
-                let kind = kind.map(|it| format!(r#" type="{}""#, escaped(it))).unwrap_or_default();
+                let kind = kind.map_or_default(|it| format!(r#" type="{}""#, escaped(it)));
                 let (message, details) = (escaped(message), escaped(details));
                 format!(r#"<failure message="{message}"{kind}>{details}</failure>"#)
             }

@@ -301,7 +301,7 @@ impl Copy<'_> {
         let search = |member: Option<Inflated>| {
             let Inflated { bytes, is_whole } = member.ok_or(UNSEARCHABLE)?;
             self.search(&bytes, depth)?;
-            is_whole.then_some(()).ok_or(UNSEARCHABLE)
+            is_whole.ok_or(UNSEARCHABLE)
         };
         match kind {
             Container::Gzip | Container::Zstd => search(decompressed(bytes)),

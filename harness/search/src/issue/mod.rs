@@ -83,8 +83,7 @@ impl Issue {
         let after = trigger
             .as_ref()
             .filter(|it| *it != NO_FAULT)
-            .map(|it| format!(", after {it}"))
-            .unwrap_or_default();
+            .map_or_default(|it| format!(", after {it}"));
         let secrets = Secrets::of_run(run);
         let mask = secrets.mask();
         let headline = title::of(check, &story.wording.summary, &|it| mask.text(it));

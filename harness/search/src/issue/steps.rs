@@ -334,7 +334,7 @@ impl Sent {
             sent.or_else(|| value.as_str().map(str::to_owned).or_else(|| client?.fence(value)));
         Sent {
             command: command.unwrap_or(op.request()),
-            node: node.as_ref().map(ToString::to_string).unwrap_or_default(),
+            node: node.as_ref().map_or_default(ToString::to_string),
             reply,
         }
     }
@@ -496,7 +496,7 @@ fn events(
 }
 
 fn lost_writes(event: &FaultEvent) -> Vec<String> {
-    PowerLoss::of(event).map(|it| it.lost).unwrap_or_default()
+    PowerLoss::of(event).map_or_default(|it| it.lost)
 }
 
 fn stall(event: &FaultEvent, text: &str) -> String {

@@ -31,7 +31,7 @@ const OPERATIONS_MAX: usize = 100;
 /// Every finding of a verdict, the earliest first. Only with its `run` do they have steps.
 pub fn read(verdict: &RunVerdict, run: Option<&RunDir>) -> Vec<StoredFinding> {
     let all = causes::every_cause(verdict);
-    let mut steps = run.map(|run| steps_before(run, &all)).unwrap_or_default().into_iter();
+    let mut steps = run.map_or_default(|run| steps_before(run, &all)).into_iter();
     let reads = run.filter(|_| !all.is_empty()).map_or_default(Reads::of_run);
     let stored = |it| {
         let steps = steps.next().unwrap_or_default();
@@ -172,7 +172,7 @@ pub fn circumstances(run: &RunDir, findings: &[Finding]) -> Vec<Circumstances> {
     locate(run, &mut findings);
     let history =
         Operations::read(run, &findings.iter().flat_map(|it| &it.operations).copied().collect());
-    let mut faults = read_fault_log(&run.faults()).map(|it| it.records).unwrap_or_default();
+    let mut faults = read_fault_log(&run.faults()).map_or_default(|it| it.records);
     faults.retain(|it| it.op == FaultOp::Inject);
 
     let of_finding = |finding: &Finding| {

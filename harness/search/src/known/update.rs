@@ -124,7 +124,7 @@ impl Entry {
     /// Sets a key, and keeps its comments.
     fn set(&mut self, key: &str, mut value: Value) {
         let item = &mut self.table[key];
-        *value.decor_mut() = item.as_value().map(|it| it.decor().clone()).unwrap_or_default();
+        *value.decor_mut() = item.as_value().map_or_default(|it| it.decor().clone());
         *item = Item::Value(value);
     }
 

@@ -25,7 +25,7 @@ pub fn causes(recorded: &RunDir, replayed: &RunDir) -> Vec<String> {
     let [old, new] =
         [recorded, replayed].map(|it| Listing::read(&it.path().join(Listing::RECORDED)).ok());
     let Files { changed, missing, added, touched } =
-        old.as_ref().zip(new.as_ref()).map(|(then, now)| files(then, now)).unwrap_or_default();
+        old.as_ref().zip(new.as_ref()).map_or_default(|(then, now)| files(then, now));
     let pack = Unpacked::of(now.scenario.system.as_ref());
     let omitted =
         pack.as_ref().map(|it| &it.listing).or(old.as_ref()).into_iter().flat_map(Listing::omitted);

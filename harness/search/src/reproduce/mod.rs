@@ -121,9 +121,8 @@ impl Reproduction {
 
         let requested = flags.faults.clone();
         let model = rules.model.filter(|_| flags.workload.is_none() && system.commands.is_none());
-        let suitable = model
-            .map(|it| workload::suitable(it.name(), is_named, &recording, &wanted))
-            .unwrap_or_default();
+        let suitable =
+            model.map_or_default(|it| workload::suitable(it.name(), is_named, &recording, &wanted));
         let Setup { target: Target { base, prepared }, interrupts } =
             prepare(&flags, &suitable, &system, runtime, frontend)?;
         let may_verify = suitable.contains(&judge::WRITE_VERIFY)

@@ -64,7 +64,7 @@ impl Requests {
     pub fn revisioned(&mut self, op: &Operation) -> Option<ScriptedOp> {
         let f = revisioned::OPERATIONS.into_iter().find(|it| **it == *op.invocation.f)?;
         let (mut value, result) =
-            (as_json(&op.invocation.value), op.result.as_ref().map(as_json).unwrap_or_default());
+            (as_json(&op.invocation.value), op.result.as_ref().map_or_default(as_json));
         value.as_object_mut()?.retain(|name, _| name != "untimed" && name != revisioned::OMITTED);
 
         if f == "lease-grant" {

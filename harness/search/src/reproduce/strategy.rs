@@ -92,7 +92,7 @@ impl Outcome {
             *sum += verdict.stats.get(name).and_then(|it| it.as_u64()).unwrap_or(0);
         }
 
-        let events = read_fault_log(&run.faults()).map(|it| it.records).unwrap_or_default();
+        let events = read_fault_log(&run.faults()).map_or_default(|it| it.records);
         for count in vacuity::count_faults(&events).iter().filter(|it| it.effective > 0) {
             *self.faults.entry(vacuity::kind_of(&count.fault).into()).or_default() +=
                 count.effective;

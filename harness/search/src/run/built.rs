@@ -141,7 +141,7 @@ fn check_bugs(
     describe: Option<&Describe>,
 ) -> Result<(), UsageError> {
     let known: Vec<&str> =
-        describe.map(|d| d.bugs.iter().map(|bug| bug.name.as_str()).collect()).unwrap_or_default();
+        describe.map_or_default(|d| d.bugs.iter().map(|bug| bug.name.as_str()).collect());
     match scenario.bug.iter().find(|bug| !known.contains(&bug.as_str())) {
         None => Ok(()),
         Some(unknown) if known.is_empty() => Err(UsageError(format!(

@@ -139,7 +139,7 @@ impl Prepared {
 }
 
 fn require(holds: bool, otherwise: &str) -> Result<(), String> {
-    holds.then_some(()).ok_or_else(|| otherwise.to_owned())
+    holds.ok_or_else(|| otherwise.to_owned())
 }
 
 fn require_unset(keys: &[&str], given: &[&str]) -> Result<(), String> {

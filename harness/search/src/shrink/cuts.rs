@@ -168,7 +168,7 @@ fn of_commands(all: &[&Op], field: Option<&DifferingField>) -> Circles {
         BTreeSet::from_iter(text.split(|it: char| !it.is_alphanumeric()).map(str::to_owned))
     };
     // The general path lacks the values that the read's template draws.
-    let objects = field.map(|it| &words(&it.read) - &words(&it.path)).unwrap_or_default();
+    let objects = field.map_or_default(|it| &words(&it.read) - &words(&it.path));
 
     let is_in_group = |op: &Op| {
         field.is_none_or(|it| {

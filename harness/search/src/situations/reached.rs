@@ -56,7 +56,7 @@ pub(crate) fn stalled_if_promised(is_promised: bool, key: &str, evidence: &str) 
 }
 
 pub fn require(holds: bool, otherwise: &'static str) -> Result<(), &'static str> {
-    holds.then_some(()).ok_or(otherwise)
+    holds.ok_or(otherwise)
 }
 
 /// The first `Script::expect` whose nodes elected no leader, or left one behind.

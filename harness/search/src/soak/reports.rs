@@ -113,7 +113,7 @@ pub fn write_reports(folder: &Path, summary: &Summary) -> Result<(), Error> {
 
     // The report's commands are meant to be run from the soak's working directory.
     let here = std::env::current_dir().unwrap_or_default();
-    let shown = folder.strip_prefix(&here).unwrap_or(folder);
+    let shown = folder.trim_prefix(&here);
     let page = seen::masked(&markdown::page(summary, shown));
     write_atomically(&folder.join("summary.md"), page.as_bytes())?;
     write_atomically(&folder.join("junit.xml"), junit::xml(summary, shown).as_bytes())?;

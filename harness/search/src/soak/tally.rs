@@ -325,7 +325,7 @@ impl Tally {
         );
         let unnamed = failures.iter().zip(&acceptance.parts).filter(|(it, _)| !it.is_known());
         let is_incomplete = record.cut_short || record.verdict == Overall::Unknown;
-        let faults = record.faults.as_ref().map(FaultTally::total).unwrap_or_default();
+        let faults = record.faults.as_ref().map_or_default(FaultTally::total);
         let observation = Observation {
             failures: failures.iter().cloned().collect(),
             tolerated: unnamed

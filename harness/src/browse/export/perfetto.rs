@@ -65,7 +65,7 @@ fn us(ns: u64) -> f64 {
 pub fn write(run: &RunDir, manifest: &Manifest, out: &mut dyn Write) -> io::Result<()> {
     write!(out, "{{\"displayTimeUnit\":\"ms\",\"traceEvents\":[")?;
     let mut trace = Trace { out, is_first: true };
-    let checks = judge::stored_verdict(run).map(|it| it.checks).unwrap_or_default();
+    let checks = judge::stored_verdict(run).map_or_default(|it| it.checks);
     let (run, group) = &trace_file::shown_group(run, &checks);
     let role = group.as_ref().map_or("role".to_owned(), |group| format!("role in {group}"));
     // Processes count from 1: nodes, then clients, then faults.

@@ -116,7 +116,7 @@ impl Soak {
             has_ended: summary.is_some_and(Summary::has_ended),
             runs: summary.map_or(0, |it| it.runs),
             violations: summary.map_or(0, |it| it.violations),
-            failures: summary.map(Summary::failures).unwrap_or_default(),
+            failures: summary.map_or_default(Summary::failures),
         }
     }
 }

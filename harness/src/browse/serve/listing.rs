@@ -86,7 +86,7 @@ pub fn list(catalog: &Catalog, soak: Option<&str>, query: &Query) -> rusqlite::R
 
 /// Parses the name of a column, which a minus sign reverses.
 fn order_of(sort: &str) -> Option<Order> {
-    let name = sort.strip_prefix('-').unwrap_or(sort);
+    let name = sort.trim_prefix('-');
     let column = SORTABLE.into_iter().find(|it| *it == name)?;
     Some(Order { column, is_descending: sort.starts_with('-') })
 }

@@ -56,7 +56,7 @@ pub fn one(catalog: &Catalog, name: &str, query: &Query) -> Result<Page, Page> {
     let page = SoakPage {
         soak: soak.listed(folder),
         reported: reported.unwrap_or_default(),
-        remarks: summary.map(Summary::remarks).unwrap_or_default(),
+        remarks: summary.map_or_default(Summary::remarks),
         links: links.into_iter().flatten().collect(),
         causes: summary
             .into_iter()

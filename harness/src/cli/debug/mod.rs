@@ -109,7 +109,7 @@ impl Arguments {
 /// Parses a duration into nanoseconds. A number without a unit is in seconds, and is parsed exactly
 /// to the nanosecond.
 pub(super) fn time(text: &str) -> Result<u64, String> {
-    match text.strip_suffix('s').unwrap_or(text).parse::<f64>() {
+    match text.trim_suffix('s').parse::<f64>() {
         Ok(seconds) if seconds >= 0.0 => Ok((seconds * 1e9).round() as u64),
         _ => {
             let span = text.parse::<Span>().map_err(|error| error.to_string())?;
@@ -148,8 +148,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
         require_stub(&replay, "--listen")?;
     }
 
-    let findings =
-        replay.verdict().map(|it| Moment::all(&replay.recorded, &it)).unwrap_or_default();
+    let findings = replay.verdict().map_or_default(|it| Moment::all(&replay.recorded, &it));
     let finding = findings.iter().find(|it| Some(it.at) == arguments.at).or(findings.first());
     let index = node_index(arguments, &replay.manifest, finding)?;
     let node = &replay.manifest.nodes[index];
@@ -356,7 +355,7 @@ fn moment(
 }
 
 fn report_difference(Difference { of, file, line, time, recorded, now }: Difference) -> Json {
-    let at = time.map(|time| format!(" at {}s", seconds(time))).unwrap_or_default();
+    let at = time.map_or_default(|time| format!(" at {}s", seconds(time)));
     output::print_note(&format!(
         "the replay diverged{at}, so this is not the recorded state. The first difference is in \
          {of}: {}:{line}",

@@ -208,7 +208,7 @@ impl Ran {
         let end = end.unwrap_or(self.stalls.len());
         for Stall { at, lasts, site } in &self.stalls[end.saturating_sub(shown)..end] {
             let file = site.file.rsplit('/').next().filter(|it| !it.is_empty());
-            let place = file.map(|file| format!(" ({file}:{})", site.line)).unwrap_or_default();
+            let place = file.map_or_default(|file| format!(" ({file}:{})", site.line));
             let (at, name) = (at.as_secs_f64(), &site.name);
             let line = format!("  stall at {at:.6}s for {lasts:.1?}: {name}{place}");
             output::print_command(&plain(&line));

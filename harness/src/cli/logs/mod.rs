@@ -115,7 +115,7 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
 
     let printed = replay.map(|it| prints::replay(&it, &arguments.print, &filter)).transpose()?;
     let is_exact = printed.as_ref().is_none_or(|it| it.is_exact);
-    show(arguments, &run, &filter, printed.map(|it| it.entries).unwrap_or_default());
+    show(arguments, &run, &filter, printed.map_or_default(|it| it.entries));
     Ok(if is_exact { exit_code::VALID } else { exit_code::UNKNOWN })
 }
 
@@ -132,7 +132,7 @@ fn of_group(
         return group.ok_or_else(|| format!("unknown group {name:?}: this run has {groups:?}"));
     }
 
-    let checks = judge::stored_verdict(run).map(|it| it.checks).unwrap_or_default();
+    let checks = judge::stored_verdict(run).map_or_default(|it| it.checks);
     let (run, group) = shown_group(run, &checks);
     if let Some(group) = group.filter(|_| filter.kinds.contains(&Kind::Trace)) {
         output::print_note(&format!("trace events are those of Raft group {group} (--group)"));

@@ -316,7 +316,7 @@ fn failure(page: &mut Page, summary: &Summary, group: &GroupSummary, folder: &Pa
             Some(2..) => "fails every time",
             _ => "not confirmed by a second run",
         };
-        let text = format!("{}, {often}:", shrink_result.map(size).unwrap_or_default());
+        let text = format!("{}, {often}:", shrink_result.map_or_default(size));
         page.item(0, (BOLD, "smallest"), TEXT_AT, &text);
         let scenario = shown(folder.join(scenario));
         page.line(format!("{:TEXT_AT$}  whitewater run {}", "", quoted(&scenario)));

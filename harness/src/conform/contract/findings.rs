@@ -114,7 +114,7 @@ pub fn rows(
             run_dir: None,
         };
         if let Some((mode, found, detail)) = with(Status::Fail).next() {
-            let modes = mode.map(|_| format!("{}: ", modes(Status::Fail))).unwrap_or_default();
+            let modes = mode.map_or_default(|_| format!("{}: ", modes(Status::Fail)));
             let row = row(Status::Fail, &(modes + detail));
             let blame = if LIBRARY_RULES.contains(&rule) { LIBRARY } else { "" };
             Row { fix: Some(format!("{fix}{blame}")), run_dir: found.run_dir.clone(), ..row }

@@ -48,7 +48,7 @@ pub fn breaches(run: &Run, found: &mut Findings) {
 }
 
 pub fn exit_text(exit: &UnexpectedExit) -> String {
-    let cause = crash_log::cause(&exit.log_tail).map(|it| format!(": {it}")).unwrap_or_default();
+    let cause = crash_log::cause(&exit.log_tail).map_or_default(|it| format!(": {it}"));
     let node = checker::invariants::with_restart(&exit.node, exit.incarnation);
     format!("{node} ended with {}{cause}", exit.status)
 }

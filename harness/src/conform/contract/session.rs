@@ -287,10 +287,7 @@ impl Session {
     pub fn fate(&self) -> String {
         let Some(status) = self.exit else { return "the node kept running".into() };
         let line = log_tail(&self.launcher.run_dir.node_log(&self.node)).pop();
-        format!(
-            "the node ended with {status}{}",
-            line.map(|it| format!(": {it}")).unwrap_or_default()
-        )
+        format!("the node ended with {status}{}", line.map_or_default(|it| format!(": {it}")))
     }
 
     /// The digests of the files in the data directory that are not empty.

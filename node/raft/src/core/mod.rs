@@ -308,7 +308,7 @@ impl Raft {
     }
 
     fn trace_start(&mut self) {
-        let last = self.snapshot.as_ref().map(|snapshot| snapshot.last).unwrap_or_default();
+        let last = self.snapshot.as_ref().map_or_default(|snapshot| snapshot.last);
         self.trace(Start {
             vote: self.vote.clone(),
             first: self.log.first_index().0,

@@ -196,7 +196,7 @@ impl Store {
 
     /// A log object's elements after the first `after`, each with its 1-based sequence number.
     pub fn changes(&self, key: &Json, after: u64) -> Vec<(u64, Json)> {
-        let log = self.read(key).and_then(Json::as_array).map(Vec::as_slice).unwrap_or_default();
+        let log = self.read(key).and_then(Json::as_array).map_or_default(Vec::as_slice);
         let numbered = (1..).zip(log.iter().cloned());
         numbered.skip(usize::try_from(after).unwrap_or(usize::MAX)).collect()
     }

@@ -212,7 +212,7 @@ mod tests {
         }));
         assert!(!progress.may_send(WINDOW));
         progress.matched(Index(3));
-        assert!(matches!(progress.state, State::Snapshot { .. }));
+        std::assert_matches!(progress.state, State::Snapshot { .. });
         progress.matched(Index(20));
         assert!(progress.may_send(WINDOW) && progress.next == Index(21));
     }

@@ -77,7 +77,7 @@ pub(super) enum Saving {
 impl Raft {
     /// Takes a snapshot if enough entries and bytes have been applied since the last snapshot.
     pub(super) fn take_snapshot_if_due(&mut self) {
-        let last = self.snapshot.as_ref().map(|snapshot| snapshot.last.index).unwrap_or_default();
+        let last = self.snapshot.as_ref().map_or_default(|snapshot| snapshot.last.index);
         let size = self.snapshot.as_ref().map_or(0, |snapshot| snapshot.state.len());
         let is_due = self.applied.0.saturating_sub(last.0) >= self.compaction.entries
             && self.applied_bytes >= size.saturating_mul(self.compaction.growth);

@@ -50,11 +50,11 @@ mod tests {
         let (node, peers) = (NodeId::new("n1"), [NodeId::new("n2")]);
         let decode = |line: &str| super::decode(line.as_bytes(), &node, &peers);
         let vote = r#"{"src":"n2","dest":"n1","body":{"type":"vote","term":1,"granted":true}}"#;
-        assert!(matches!(decode(vote), Some(Inbound::Peer { .. })));
+        std::assert_matches!(decode(vote), Some(Inbound::Peer { .. }));
         let read = r#"{"src":"c1","dest":"n1","body":{"type":"read","msg_id":1,"key":"x"}}"#;
-        assert!(matches!(decode(read), Some(Inbound::Client(_))));
+        std::assert_matches!(decode(read), Some(Inbound::Client(_)));
         let fly = r#"{"src":"c1","dest":"n1","body":{"type":"fly","msg_id":1}}"#;
-        assert!(matches!(decode(fly), Some(Inbound::Refused(_))));
+        std::assert_matches!(decode(fly), Some(Inbound::Refused(_)));
         let broken = r#"{"src":"n2","dest":"n1","body":{"type":"vote","term":1}}"#;
         assert!(decode(broken).is_none());
     }

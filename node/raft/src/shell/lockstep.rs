@@ -210,7 +210,7 @@ impl LockstepSink {
 
     /// Completes late syncs until `count` have completed in total.
     fn end_syncs(&mut self, count: u64) -> Result<(), NodeError> {
-        for sync in self.late.as_mut().map(|late| late.end(count)).unwrap_or_default() {
+        for sync in self.late.as_mut().map_or_default(|late| late.end(count)) {
             match sync {
                 LateSync::Records(records, ticket) => {
                     for record in records {

@@ -186,7 +186,7 @@ impl Oracle {
     }
 
     fn on_start(&mut self, node: &NodeId, term: u64, start: &Start) {
-        let mut log = self.views.get(node).map(|view| view.log.clone()).unwrap_or_default();
+        let mut log = self.views.get(node).map_or_default(|view| view.log.clone());
         self.fill_committed(&mut log, start.first - 1);
         log.truncate(start.first as usize - 1);
         log.extend(start.tail.iter().map(|entry| (entry.1, entry.3)));

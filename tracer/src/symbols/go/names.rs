@@ -130,7 +130,7 @@ fn elide_type_arguments(name: &str) -> String {
 
 /// The kind of site that a call to this function creates.
 pub(super) fn operation(name: &str) -> Option<Kind> {
-    Some(match name.strip_prefix("internal/").unwrap_or(name) {
+    Some(match name.trim_prefix("internal/") {
         "sync.(*Mutex).Lock" | "sync.(*RWMutex).Lock" | "sync.(*RWMutex).RLock" => Kind::Lock,
         "sync.(*Mutex).Unlock" | "sync.(*RWMutex).Unlock" | "sync.(*RWMutex).RUnlock" => {
             Kind::Unlock

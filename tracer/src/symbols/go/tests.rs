@@ -19,7 +19,7 @@ fn go(directory: &Path, arguments: &[&str]) -> Option<String> {
     go.current_dir(directory).args(arguments).stdout(Stdio::piped());
     let output = crate::spawn(&mut go).ok()?.wait_with_output().unwrap();
     assert!(output.status.success(), "go {arguments:?}");
-    Some(String::from_utf8_lossy(&output.stdout).into_owned())
+    Some(String::from_utf8_lossy_owned(output.stdout))
 }
 
 fn build(directory: &Path, name: &str, flags: &[&str]) -> Option<PathBuf> {
@@ -209,7 +209,7 @@ fn an_old_version_of_go_is_not_read_as_native_code() {
     let (table, _) = elf.section_by_name(".gopclntab").unwrap().file_range().unwrap();
     // The magic number of Go 1.16 and 1.17.
     file.write_all_at(&[0xfa], table).unwrap();
-    assert!(matches!(Image::read(&file, &path, &Scope::default()), Err(NoSites::GoVersion)));
+    std::assert_matches!(Image::read(&file, &path, &Scope::default()), Err(NoSites::GoVersion));
 }
 
 #[test]

@@ -55,7 +55,7 @@ fn run(command: &mut Command) -> Option<String> {
     };
     let output = child.wait_with_output().unwrap();
     assert!(output.status.success(), "{command:?}");
-    Some(String::from_utf8_lossy(&output.stdout).into_owned())
+    Some(String::from_utf8_lossy_owned(output.stdout))
 }
 
 fn compile(directory: &Path, command: &str) -> Option<PathBuf> {
@@ -268,12 +268,12 @@ fn foreign_and_stripped_files_have_no_sites() {
     let directory = tempfile::tempdir().unwrap();
     let Some(file) = compile(directory.path(), "gcc -g -Wl,--build-id") else { return };
     for path in ["/usr/lib/libapp.so.1", "/opt/lib/libstdc++.so.6"] {
-        assert!(matches!(read_as(&file, path, &["absent"]), Err(NoSites::Foreign)), "{path}");
+        std::assert_matches!(read_as(&file, path, &["absent"]), Err(NoSites::Foreign), "{path}");
         let sites = read_as(&file, path, &["put"]).unwrap().sites;
         assert!(functions(&sites) == ["put"] && !sites[0].is_in_scope);
     }
     for path in ["/opt/libjvm.so", "/opt/lib-dynload/_ssl.so"] {
-        assert!(matches!(read_as(&file, path, &[]), Err(NoSites::Interpreter)), "{path}");
+        std::assert_matches!(read_as(&file, path, &[]), Err(NoSites::Interpreter), "{path}");
     }
     assert!(read_as(&file, "/usr/lib/postgresql/bin/postgres", &[]).is_ok());
     for arguments in ["--only-keep-debug app app.debug", "-S --add-gnu-debuglink=app.debug app"] {
@@ -282,7 +282,7 @@ fn foreign_and_stripped_files_have_no_sites() {
             return;
         };
     }
-    assert!(matches!(read_as(&file, "/opt/app", &[]), Err(NoSites::Stripped)));
+    std::assert_matches!(read_as(&file, "/opt/app", &[]), Err(NoSites::Stripped));
     let linked = read_as(&file, file.to_str().unwrap(), &[]).unwrap();
     assert_eq!(lines(&linked.sites, "put", Kind::Lock), [5]);
 }
@@ -295,7 +295,7 @@ fn a_runtime_is_recognised_by_its_contents_and_not_by_its_name() {
     {
         assert!(read_as(&server, path, &[]).is_ok(), "{path}");
     }
-    assert!(matches!(read_as("/bin/sh".as_ref(), "/opt/server", &[]), Err(NoSites::Foreign)));
+    std::assert_matches!(read_as("/bin/sh".as_ref(), "/opt/server", &[]), Err(NoSites::Foreign));
 
     let runtime_of = |code: &str| {
         std::fs::write(directory.path().join("program.c"), code).unwrap();
@@ -318,7 +318,7 @@ fn a_runtime_is_recognised_by_its_contents_and_not_by_its_name() {
         assert_eq!(runtime_of(&code), runtime, "{code}");
     }
     let python = directory.path().join("program");
-    assert!(matches!(read_as(&python, "/opt/server", &[]), Err(NoSites::Interpreter)));
+    std::assert_matches!(read_as(&python, "/opt/server", &[]), Err(NoSites::Interpreter));
 }
 
 #[test]

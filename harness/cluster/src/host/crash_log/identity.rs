@@ -221,7 +221,7 @@ pub(super) fn context(lines: &[String], located: &[usize]) -> Vec<usize> {
     if !ends_traceback(&lines[..at]) {
         // The caret of Node.js precedes its error.
         let caret = node_js_error(lines).into_iter().flat_map(|it| it.saturating_sub(2)..it);
-        let of_java = Trace::at(lines, at).map(|it| it.context(lines)).unwrap_or_default();
+        let of_java = Trace::at(lines, at).map_or_default(|it| it.context(lines));
         return frame(lines, at)
             .into_iter()
             .flat_map(|(frame, _)| at..=frame)

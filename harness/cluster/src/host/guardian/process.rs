@@ -69,7 +69,7 @@ impl Process {
         let descriptors = fs::read_dir(format!("/proc/{}/fd", self.pid)).into_iter().flatten();
         let inodes = descriptors.flatten().filter_map(|it| {
             let target = fs::read_link(it.path()).ok()?;
-            target.to_str()?.strip_prefix("socket:[")?.strip_suffix(']')?.parse().ok()
+            target.to_str()?.strip_circumfix("socket:[", ']')?.parse().ok()
         });
         inodes.filter(|it| listening.contains(it)).collect()
     }

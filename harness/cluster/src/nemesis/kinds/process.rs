@@ -69,7 +69,7 @@ fn plan(view: &View<'_>, draw: &mut Draw, hit: Hit) -> Result<Plan, Skip> {
     let is_eligible =
         |at: &usize| is_awake(view, *at) && !view.nodes[*at].targets_of(hit).is_empty();
     let chosen = choose(view, draw, (0..view.nodes.len()).filter(is_eligible).collect(), 1);
-    let eligible = chosen.first().map(|at| view.nodes[*at].targets_of(hit)).unwrap_or_default();
+    let eligible = chosen.first().map_or_default(|at| view.nodes[*at].targets_of(hit));
     let process = draw.pick(&eligible).ok_or_else(|| Skip("no such process runs".into()))?;
     let targets = names(view, &chosen);
     Ok(Plan::new(targets.clone(), FaultAction::Process(targets, (*process).clone(), hit)))

@@ -383,7 +383,7 @@ async fn poll_ports(netns: std::sync::Weak<NetNamespace>) {
         netns.scan(true);
         if tick % UDP_POLL_TICKS == 0 {
             let scanner = netns.scanner.lock().unwrap_or_else(PoisonError::into_inner);
-            let ports = scanner.sock_diag.as_ref().map(SockDiag::udp_ports).unwrap_or_default();
+            let ports = scanner.sock_diag.as_ref().map_or_default(SockDiag::udp_ports);
             for port in ports.range(..EPHEMERAL_PORT_MIN) {
                 netns.udp_ports.send_if_modified(|it| it.insert(*port));
             }

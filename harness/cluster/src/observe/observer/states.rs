@@ -194,7 +194,7 @@ impl Observer {
     /// Drops an incarnation's unterminated last line. A kill rarely tears a write(2), so a second
     /// torn state line shows a buffer, which has lost more.
     pub(super) fn discard_partial(&mut self, at: usize) {
-        let partial = self.logs.get_mut(at).map(|log| log.discard_partial()).unwrap_or_default();
+        let partial = self.logs.get_mut(at).map_or_default(|log| log.discard_partial());
         if StateLine::is_in(&String::from_utf8_lossy(&partial))
             && std::mem::replace(&mut self.states.has_torn_line, true)
         {

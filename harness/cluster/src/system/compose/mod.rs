@@ -7,7 +7,7 @@
 /// Returns the formatted message as an error unless the condition holds.
 macro_rules! ensure {
     ($condition:expr, $($message:tt)+) => {
-        $condition.then_some(()).ok_or_else(|| format!($($message)+))?
+        $condition.ok_or_else(|| format!($($message)+))?
     };
 }
 

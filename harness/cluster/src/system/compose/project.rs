@@ -98,7 +98,7 @@ impl Project {
     pub fn path(&self, base: &str, path: &str) -> Result<String, String> {
         ensure!(!path.starts_with('~'), "`{path}` depends on the user: use a relative path");
         let (joined, mut out) = (Path::new(base).join(path), PathBuf::new());
-        for part in joined.strip_prefix(&self.dir).unwrap_or(&joined).components() {
+        for part in joined.trim_prefix(&self.dir).components() {
             match part {
                 Component::CurDir => {}
                 Component::ParentDir if out.file_name().is_some() => _ = out.pop(),

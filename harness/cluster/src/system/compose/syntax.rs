@@ -36,14 +36,14 @@ impl Interpolator {
                 (inner, rest) = (&after[1..end], &after[end + 1..]);
             } else if inner.chars().next().is_none_or(|c| c.is_ascii_digit()) {
                 out.push('$');
-                rest = after.strip_prefix('$').unwrap_or(after);
+                rest = after.trim_prefix('$');
                 continue;
             }
 
             let (name, modifier) = inner.split_at(name_end(inner));
             let is_name = name.starts_with(|c: char| !c.is_ascii_digit());
             let value = get(name).filter(|it| !(it.is_empty() && modifier.starts_with(':')));
-            let operator = modifier.strip_prefix(':').unwrap_or(modifier).split_at_checked(1);
+            let operator = modifier.trim_prefix(':').split_at_checked(1);
             let value = match (operator.filter(|_| is_name), value) {
                 (Some(("-", text)), None) | (Some(("+", text)), Some(_)) => {
                     self.expand(text, get, depth + 1)?

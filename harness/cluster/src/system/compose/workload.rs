@@ -124,7 +124,7 @@ impl Project {
         let products =
             Vec::from_iter(tested().filter(|it| is_product(it)).map(|it| it.name.clone()));
         let first = tested().find(|it| !is_product(it) && it.fits_clients_host(all));
-        let service = first.map(|it| it.name.clone()).unwrap_or_default();
+        let service = first.map_or_default(|it| it.name.clone());
 
         for name in testing.iter().filter(|it| !products.contains(it)) {
             self.note("taken for test services, which are never killed or paused", name);

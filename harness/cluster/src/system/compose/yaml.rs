@@ -17,7 +17,7 @@ pub const MAX_EXPANDED_BYTES: usize = 16 << 20;
 /// The document, and its services in file order. An error begins with `LINE:COLUMN:`.
 pub fn parse(text: &str) -> Result<(Json, Vec<String>), String> {
     // The parser panics if a block scalar lacks the final newline.
-    let padded = format!("{}\n", text.strip_suffix('\n').unwrap_or(text));
+    let padded = format!("{}\n", text.trim_suffix('\n'));
     let mut reader = Reader { newlines: text.matches('\n').count() as u64, ..Reader::default() };
     reader.events.set_input(padded.as_bytes());
     let document = reader.node(0, "").and_then(|first| match reader.node(0, "")? {

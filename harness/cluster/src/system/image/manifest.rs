@@ -85,7 +85,7 @@ fn is_native(json: &Value) -> bool {
 }
 
 pub(super) fn hex_of(digest: &str) -> Result<&str> {
-    let hex = digest.strip_prefix("sha256:").unwrap_or(digest);
+    let hex = digest.trim_prefix("sha256:");
     let valid = hex.len() == 64 && hex.bytes().all(|it| it.is_ascii_hexdigit());
     valid.then_some(hex).with_context(|| format!("{digest:?} is not a full SHA-256 digest"))
 }

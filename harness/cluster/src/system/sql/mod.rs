@@ -57,7 +57,7 @@ impl Sql {
     }
 
     fn option(&self) -> Option<&str> {
-        self.isolation.strip_prefix("{options.")?.strip_suffix('}')
+        self.isolation.strip_circumfix("{options.", '}')
     }
 
     /// # Errors

@@ -261,7 +261,7 @@ mod tests {
             ("run = ['x']\nundo.run = ['y']\nrestart = 'join'", "`[restart.join]`"),
         ] {
             let error = crate::system::tests::parse(&format!("[action.a]\n{keys}")).err();
-            let error = error.map(|it| it.to_string()).unwrap_or_default();
+            let error = error.map_or_default(|it| it.to_string());
             assert!(
                 error.contains(expected) && error.is_empty() == expected.is_empty(),
                 "{keys}: {error}"

@@ -378,7 +378,7 @@ mod tests {
             let read = "read.run = ['get', '{node}', '{key}']";
             let text =
                 format!("ports.client = 1\n[client.command]\nwrite.run = {write}\n{read}\n{more}");
-            parse(&text).err().map(|it| it.to_string()).unwrap_or_default()
+            parse(&text).err().map_or_default(|it| it.to_string())
         };
         let write = "['put', '{node}', '{key}', '{value}']";
         assert_eq!(error(write, "read.missing = [1, '^not found']"), "");

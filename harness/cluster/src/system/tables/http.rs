@@ -74,7 +74,7 @@ impl Request<'_> {
         let rest = rest.trim_start();
         let (target, body) = rest.split_once(' ').unwrap_or((rest, ""));
         let (server, path) = target.split_at(target.find('/')?);
-        let port = match server.strip_prefix("{peer}").unwrap_or(server) {
+        let port = match server.trim_prefix("{peer}") {
             "" => None,
             port => Some(port.strip_prefix(':')?.parse().ok()?),
         };

@@ -36,7 +36,7 @@ pub struct Options(BTreeMap<String, NodeOption>);
 impl Options {
     /// Merges the system file's options over those from `describe`.
     pub fn of(system: &System, describe: Option<&Describe>) -> Options {
-        let mut all = describe.map(|describe| describe.options.clone()).unwrap_or_default();
+        let mut all = describe.map_or_default(|describe| describe.options.clone());
         all.extend(system.options.clone());
         Options(all)
     }

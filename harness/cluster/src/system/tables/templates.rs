@@ -92,7 +92,7 @@ pub struct NodeFile {
 pub fn file_path(key: &str) -> PathBuf {
     match key.strip_prefix("{data_dir}/") {
         Some(inside) => Path::new("data").join(inside),
-        None => key.strip_prefix("{node_dir}/").unwrap_or(key).into(),
+        None => key.trim_prefix("{node_dir}/").into(),
     }
 }
 

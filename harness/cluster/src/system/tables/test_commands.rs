@@ -294,7 +294,7 @@ impl TestCommands {
         let on_host = |path: &Path| {
             container.map_or(path.to_owned(), |it| it.host_path(path).unwrap_or_default())
         };
-        let mounted = |path: &Path| container.map(|it| it.mount_points(path)).unwrap_or_default();
+        let mounted = |path: &Path| container.map_or_default(|it| it.mount_points(path));
 
         let mut names = mounted(dir);
         match std::fs::read_dir(on_host(dir)).and_then(Iterator::collect::<Result<Vec<_>, _>>) {

@@ -586,7 +586,7 @@ mod tests {
         queue.begin(0);
         assert!(queue.pop_due(10 * MS).is_none());
         assert_eq!(queue.next_wakeup(), Some(15 * MS));
-        assert!(matches!(queue.pop_due(15 * MS).unwrap().cause, Cause::Expired { .. }));
+        std::assert_matches!(queue.pop_due(15 * MS).unwrap().cause, Cause::Expired { .. });
     }
 
     #[test]

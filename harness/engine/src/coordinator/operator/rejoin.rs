@@ -328,7 +328,11 @@ mod tests {
                     }
                 }
             }
-            assert!(matches!(changes[..], [Change::Recover(_), Change::Recovered]), "seed {seed}");
+            std::assert_matches!(
+                changes[..],
+                [Change::Recover(_), Change::Recovered],
+                "seed {seed}"
+            );
             assert_eq!(rejoin.stopped(), [&ids[0], &ids[2]]);
         }
     }
@@ -348,7 +352,7 @@ mod tests {
         assert_eq!(rejoin.next_wakeup(), None);
         rejoin.requested(0, &ids, &voters(&ids));
         rejoin.advance(rejoin.next_wakeup().unwrap(), &mut nodes, &mut out);
-        assert!(matches!(out[..], [Action::Start { incarnation: 1, .. }]));
+        std::assert_matches!(out[..], [Action::Start { incarnation: 1, .. }]);
         rejoin.committed(0, &voters(&ids), true);
         assert!(!rejoin.expects_exit(0, &ids[2], code(0), &[]));
     }

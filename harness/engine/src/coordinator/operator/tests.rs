@@ -112,7 +112,7 @@ fn a_transfer_to_the_current_leader_moves_to_the_next_node() {
     let (msg_id, _, request) = sent_request(&mut operator, now).unwrap();
     assert_eq!(request, Request::TransferLeader { to: "n2".into() });
     let (_, evidence) = operator.answered(now, msg_id, &Reply::TransferLeaderOk {}).unwrap();
-    assert!(matches!(evidence, FaultEvidence::Transferred { leads, .. } if leads.as_str() == "n2"));
+    std::assert_matches!(evidence, FaultEvidence::Transferred { leads, .. } if leads.as_str() == "n2");
     assert_eq!((operator.cancel(FaultId(2)), operator.next_wakeup()), (None, None));
 }
 
@@ -124,7 +124,7 @@ fn an_unanswered_request_is_abandoned() {
     let until = operator.next_wakeup().unwrap();
     let mut out = Vec::new();
     operator.advance(until, None, &mut out);
-    assert!(matches!(out[..], [Action::Abandon { client: 4, .. }]));
+    std::assert_matches!(out[..], [Action::Abandon { client: 4, .. }]);
     let overdue = operator.next_wakeup().unwrap();
     assert!(!operator.is_stuck(until) && operator.is_stuck(overdue));
     operator.attempt_ended(until, msg_id, true, "timeout");

@@ -78,7 +78,7 @@ struct Unmet {
 impl RecoveryWait {
     /// Begins the wait, at the last heal.
     pub fn begin(now: Nanos, plan: &RecoveryPlan, late_after: Nanos, nodes: &Nodes) -> Self {
-        let quiet = plan.confirmation.map(|it| it.quiet()).unwrap_or_default();
+        let quiet = plan.confirmation.map_or_default(|it| it.quiet());
         let mut wait = RecoveryWait {
             since: now,
             limit: nanos(plan.limit),

@@ -77,7 +77,7 @@ fn an_extended_partition_is_healed_once_it_affects_a_message() {
     assert!(out.is_empty(), "evidence is recorded once, after the heal: {out:?}");
     assert_eq!(advance(&mut faults, &mut nodes, next), (1, 1));
     faults.counted(FAULT, &met, next, &mut out);
-    assert!(matches!(&out[..], [Action::Fault(event)] if event.shows_effect()));
+    std::assert_matches!(&out[..], [Action::Fault(event)] if event.shows_effect());
 }
 
 #[test]

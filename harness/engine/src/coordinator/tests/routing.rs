@@ -147,7 +147,7 @@ fn circular_hints_cause_back_off_and_end_in_a_definite_failure() {
             at_once(&mut fixture);
         }
     }
-    assert!(matches!(fixture.outcomes()[0], Outcome::Fail(_)), "{:?}", fixture.outcomes());
+    std::assert_matches!(fixture.outcomes()[0], Outcome::Fail(_), "{:?}", fixture.outcomes());
     assert!(fixture.attempts() < 3 + (TIMEOUT / (5 * MS)) as usize + 2, "{}", fixture.attempts());
 }
 
@@ -180,7 +180,7 @@ fn an_unanswered_attempt_is_indeterminate_and_not_repeated() {
     };
     let before = process(&fixture);
     fixture.end(true);
-    assert!(matches!(fixture.outcomes()[..], [Outcome::Info(_)]));
+    std::assert_matches!(fixture.outcomes()[..], [Outcome::Info(_)]);
     assert_ne!(process(&fixture), before, "a process is not used after an unknown outcome");
     // A late reply to the ended attempt is ignored.
     let attempts = fixture.attempts();
@@ -211,8 +211,9 @@ fn with_retry_safe_a_request_is_resent_once_and_a_refusal_is_indeterminate() {
             }
             refused += 1;
         }
-        assert!(
-            matches!(fixture.outcomes()[ended], Outcome::Info(_)),
+        std::assert_matches!(
+            fixture.outcomes()[ended],
+            Outcome::Info(_),
             "{:?}",
             fixture.outcomes()[ended]
         );
@@ -315,7 +316,7 @@ fn an_aimed_read_goes_to_the_deposed_leader_and_outwaits_its_pause() {
     aim.follow(&[signal(NodeSignal::Stop), Action::Complete(served)], &mut fixture.clients);
     fixture.out.clear();
     fixture.wake();
-    assert!(matches!(&fixture.out[0], Action::Invoke(it) if it.f == "read" && it.node == old));
+    std::assert_matches!(&fixture.out[0], Action::Invoke(it) if it.f == "read" && it.node == old);
     let gives_up = |fixture: &mut Fixture| {
         fixture.wake();
         matches!(fixture.out.last(), Some(Action::Abandon { .. }))

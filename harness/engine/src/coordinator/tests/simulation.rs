@@ -123,7 +123,7 @@ fn lost_start_and_exit_events_fail_the_run_before_any_operation() {
     let options =
         SimOptions { starts_lost_at: Some(0), immortal_at: Some(0), ..SimOptions::default() };
     let result = Simulator::run(1, 5, options);
-    assert!(matches!(result.ending, Ending::HarnessFailed(_)), "{:?}", result.ending);
+    std::assert_matches!(result.ending, Ending::HarnessFailed(_), "{:?}", result.ending);
     assert_eq!(result.auditor.invoked, 0);
 }
 

@@ -38,7 +38,7 @@ pub struct Script {
 }
 
 fn key_of(operation: &Operation) -> String {
-    operation.key.as_ref().map(ToString::to_string).unwrap_or_default()
+    operation.key.as_ref().map_or_default(ToString::to_string)
 }
 
 pub struct Scripted {

@@ -374,7 +374,7 @@ pub(super) trait Driver {
             Action::Flush => self.flush(),
             Action::Note(Note::Unready(mut unready)) => {
                 let at = unready.node.as_ref().and_then(|it| sim.index(it));
-                unready.listeners = at.map(|it| self.listeners(it)).unwrap_or_default();
+                unready.listeners = at.map_or_default(|it| self.listeners(it));
                 let sim = self.sim();
                 sim.records.write(|recorder| recorder.note(sim.now, Note::Unready(unready)));
             }

@@ -129,7 +129,7 @@ fn check(
         return Some(found);
     }
 
-    let claimed = request.claim.map(|claim| claim(&history)).unwrap_or_default();
+    let claimed = request.claim.map_or_default(|claim| claim(&history));
     let mut operations = history.operations().to_vec();
     drop(history);
     prepare(request, model, &mut operations, watch).ok()?;

@@ -140,7 +140,7 @@ impl Records {
 
         Vec::from_iter(groups.into_iter().map(|(name, mut members)| {
             members.values_mut().for_each(|records| *records = order(records));
-            let name = name.as_ref().map(|it| format!("group {it}")).unwrap_or_default();
+            let name = name.as_ref().map_or_default(|it| format!("group {it}"));
             Group { name, library: self.library, files, members }
         }))
     }

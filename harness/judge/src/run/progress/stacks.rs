@@ -154,7 +154,7 @@ fn set_refinement(found: &mut Finding, refinement: &str) {
 }
 
 fn place(stack: &Stack) -> String {
-    format!("in {}", stack.frames.first().map(short_name).unwrap_or_default())
+    format!("in {}", stack.frames.first().map_or_default(short_name))
 }
 
 /// Whether a finding is a hang that is named by a wait for a lock. A thread may spin by design.

@@ -228,7 +228,7 @@ impl Night {
         let rates = signatures.iter().map(|&it| (it.clone(), self.next_usual(it, formerly(it))));
         let risen = signatures.iter().filter_map(|&it| Some((it.clone(), self.next_risen(it)?)));
         let clean = self.random_rate(|run| (*run == Observation::default()).then_some(false));
-        let unseen = aged(self.baseline().map(|it| it.unseen).unwrap_or_default(), clean);
+        let unseen = aged(self.baseline().map_or_default(|it| it.unseen), clean);
 
         let search = self.setting.search();
         let others =

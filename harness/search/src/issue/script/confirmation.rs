@@ -146,7 +146,7 @@ fn try_once(
 
 /// The line with which a try ended, without its heading.
 fn conclusion(log: &Path) -> String {
-    let text = String::from_utf8_lossy(&std::fs::read(log).unwrap_or_default()).into_owned();
+    let text = String::from_utf8_lossy_owned(std::fs::read(log).unwrap_or_default());
     let headings = ["UNDECIDED: ", "SETUP FAILED: "];
     let lines = text.lines().rev();
     let mut said = lines.filter_map(|line| headings.iter().find_map(|it| line.strip_prefix(it)));

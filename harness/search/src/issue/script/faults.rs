@@ -108,7 +108,7 @@ pub fn crash(finding: &Finding, manifest: &Manifest) -> Option<String> {
     }
 
     let evidence = &finding.evidence;
-    let log = evidence.records().first().map(|it| it.log_tail.join("\n")).unwrap_or_default();
+    let log = evidence.records().first().map_or_default(|it| it.log_tail.join("\n"));
     let is_exit = finding.check.name == "unexpected-exit";
     let is_logged = |it: &&str| {
         it.len() >= FRAGMENT_MIN && (log.contains(it) || !is_exit && reason.contains(it))

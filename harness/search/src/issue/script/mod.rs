@@ -117,7 +117,7 @@ impl Script {
                 blocked: BTreeMap::new(),
             },
             can_tell: crash.is_some(),
-            code: crash.map(|it| it + "\n").unwrap_or_default(),
+            code: crash.map_or_default(|it| it + "\n"),
             endings: BTreeMap::new(),
             mask: case.secrets.mask(),
             registers: Registers::new(case.manifest.scenario.init.as_deref()),
@@ -296,7 +296,7 @@ impl Writer<'_> {
 
         // An SQL session has its recorded environment.
         let client = self.requests.client.filter(|_| self.sql_probe.is_none());
-        for (name, value) in client.map(|it| it.variables(manifest)).unwrap_or_default() {
+        for (name, value) in client.map_or_default(|it| it.variables(manifest)) {
             match value {
                 Some(value) => {
                     self.code += &format!("client_env+=({})\n", quoted(&format!("{name}={value}")));
@@ -306,7 +306,7 @@ impl Writer<'_> {
         }
 
         // A hidden header becomes one variable.
-        for name in client.map(|it| it.ambiguous_headers(&self.steps.ops)).unwrap_or_default() {
+        for name in client.map_or_default(|it| it.ambiguous_headers(&self.steps.ops)) {
             self.lose(&format!("several values of the header {name}"));
         }
 

@@ -43,7 +43,7 @@ impl Cluster {
         let name = format!("run_{node}");
         let before = incarnation.checked_sub(1).map(|it| self.body(node, it));
         let body = Some(self.body(node, incarnation)).filter(|it| Some(it) != before.as_ref());
-        let definition = body.map(|it| function(&name, &it)).unwrap_or_default();
+        let definition = body.map_or_default(|it| function(&name, &it));
         format!("{definition}start {node} {name}{}\n", if is_wiped { " empty" } else { "" })
     }
 

@@ -93,7 +93,7 @@ impl KnownSummary {
                 needs: known.needs.clone(),
                 experiments: experiments.map(|it| it.has_stayed).collect(),
                 reason: known.reason.clone(),
-                until: known.until.map(|day| day.to_string()).unwrap_or_default(),
+                until: known.until.map_or_default(|day| day.to_string()),
                 count: accepted.runs,
                 texts: accepted.texts.values().flat_map(Texts::quotes).take(LISTED_MAX).collect(),
                 accepted: accepted.signatures,

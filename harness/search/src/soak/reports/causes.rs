@@ -90,9 +90,8 @@ pub fn all(
     origins: &Origins<'_>,
     today: Day,
 ) -> Vec<CauseSummary> {
-    let recent = |track: Option<&Track>| {
-        tally.night.earlier.as_ref().map(|it| it.recent(track)).unwrap_or_default()
-    };
+    let recent =
+        |track: Option<&Track>| tally.night.earlier.as_ref().map_or_default(|it| it.recent(track));
     let row = |(key, group): (&GroupKey, &Group)| {
         let (signature, first) = (&key.signature, &group.all.first);
         let consequences = origins.iter().filter(|(_, cause)| **cause == key);

@@ -253,7 +253,7 @@ pub const ACCEPT_ADVICE: &str = "To accept these failures until they are fixed, 
 pub fn accept_command(summary: &Summary, folder: &Path) -> Option<String> {
     let written = summary.known_file.as_ref().filter(|_| summary.has_edits)?;
     let here = std::env::current_dir().unwrap_or_default();
-    let own = summary.known_source.as_ref().map(|it| shown(it.strip_prefix(here).unwrap_or(it)));
+    let own = summary.known_source.as_ref().map(|it| shown(it.trim_prefix(here)));
 
     // A file that this soak has not read must not be overwritten unasked.
     let (flag, own) = own.map_or((" -i", "known.toml".to_owned()), |it| ("", it));

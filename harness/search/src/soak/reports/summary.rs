@@ -559,7 +559,7 @@ pub fn can_shrink(failure: &Signature) -> bool {
 
 /// The runs of each case in this soak and the earlier ones.
 fn case_runs(tally: &Tally) -> BTreeMap<String, u64> {
-    let mut all = tally.night.earlier.as_ref().map(|it| it.case_runs.clone()).unwrap_or_default();
+    let mut all = tally.night.earlier.as_ref().map_or_default(|it| it.case_runs.clone());
     let before = all.clone();
     for (id, runs) in tally.cells.iter().flat_map(|cell| cell.cases.runs()) {
         let sum = before.get(&id).map_or(runs, |it| it.saturating_add(runs));
@@ -591,7 +591,7 @@ struct Names<'a> {
 
 impl Names<'_> {
     fn name(&self, cell: usize) -> String {
-        self.plan.cells.get(cell).map(|cell| cell.name.clone()).unwrap_or_default()
+        self.plan.cells.get(cell).map_or_default(|cell| cell.name.clone())
     }
 
     fn example(&self, set: &RunSet) -> Example {

@@ -111,7 +111,7 @@ pub fn markdown(rows: &[Row]) -> String {
     let line = |Row { cause, damage, runs, status, recent, bug_report, run, anchor }: &Row| {
         let url =
             |path: &Path| percent_encode(path.as_os_str().as_bytes(), URL_ESCAPED).to_string();
-        let fragment = anchor.as_ref().map(|it| format!("#{it}")).unwrap_or_default();
+        let fragment = anchor.as_ref().map_or_default(|it| format!("#{it}"));
         let pages = [
             ("bug report", bug_report.as_deref().map(url)),
             (

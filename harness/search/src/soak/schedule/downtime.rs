@@ -29,7 +29,7 @@ pub fn is_cut_short(run: &RunDir) -> bool {
         return true;
     };
     // A crashed node is not restarted before the next heal.
-    let faults = read_fault_log(&run.faults()).map(|log| log.records).unwrap_or_default();
+    let faults = read_fault_log(&run.faults()).map_or_default(|log| log.records);
     let heals = faults.iter().filter(|it| it.op == FaultOp::Heal).map(|it| it.time);
     let down = manifest.exits.iter().map(|exit| {
         let restarted = heals.clone().find(|it| *it > exit.time).unwrap_or(healed);

@@ -57,8 +57,7 @@ impl Guides {
         // Newest first: directory names begin with a timestamp.
         soaks.sort_by(|a, b| b.file_name().cmp(&a.file_name()));
 
-        let nights =
-            tally.night.earlier.as_ref().map(|it| it.case_runs.clone()).unwrap_or_default();
+        let nights = tally.night.earlier.as_ref().map_or_default(|it| it.case_runs.clone());
         let guide = |(at, cell): (usize, &Cell)| {
             let search = plan.search_plan(at);
             let ledger = match search.search {

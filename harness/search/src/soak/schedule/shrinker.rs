@@ -100,7 +100,7 @@ impl Shrinker {
         }
 
         if scenario.exists() && report.is_object() {
-            let relative = scenario.strip_prefix(soak).unwrap_or(&scenario);
+            let relative = scenario.trim_prefix(soak);
             return Some(ShrinkResult {
                 shrunk: Some(relative.to_owned()),
                 fault_events: number("fault_events"),

@@ -461,7 +461,7 @@ mod tests {
     #[test]
     fn lines_keep_their_stored_kinds() {
         let followed = r#"{"about":"followed","run":1,"violated":[],"runs":3,"failed":3}"#;
-        assert!(matches!(serde_json::from_str(followed), Ok(Line::ShrinkResult(_))));
+        std::assert_matches!(serde_json::from_str(followed), Ok(Line::ShrinkResult(_)));
         let exercised = serde_json::to_value(Line::Exercised(Coverage::default())).unwrap();
         assert_eq!(exercised["about"], "coverage");
     }

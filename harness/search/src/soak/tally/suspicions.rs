@@ -212,8 +212,7 @@ impl Suspicions {
     /// The seeds under which only one build had the signature.
     pub fn seeds(&self, signature: &Signature) -> Score {
         let runs = self.one_sided.get(&signature.in_any_build());
-        runs.map(|it| Score { candidate: it.candidate.len() as u32, base: it.base })
-            .unwrap_or_default()
+        runs.map_or_default(|it| Score { candidate: it.candidate.len() as u32, base: it.base })
     }
 
     /// The same, without those whose finding has been shown on the base.

@@ -111,7 +111,7 @@ fn a_missing_frame_is_refused() {
     let (bytes, starts) = file(&frames());
     let without = [&bytes[..starts[1]], &bytes[starts[2]..]].concat();
     let error = decode(&without, &owner(), Bugs::NONE).unwrap_err();
-    assert!(matches!(error, Damage::Content { .. }), "{error}");
+    std::assert_matches!(error, Damage::Content { .. }, "{error}");
 }
 
 #[test]
@@ -124,7 +124,7 @@ fn inconsistent_records_are_refused() {
     ];
     for frames in cases {
         let error = decode(&file(&frames).0, &owner(), Bugs::NONE).unwrap_err();
-        assert!(matches!(error, Damage::Content { .. }), "{frames:?}: {error}");
+        std::assert_matches!(error, Damage::Content { .. }, "{frames:?}: {error}");
     }
 }
 
@@ -137,7 +137,7 @@ fn foreign_files_are_refused_with_the_reason() {
     newer[8] = 9;
     assert_eq!(refuse(&newer), Damage::Version { found: 9 });
     let other = refuse(&encode_header(&"n2".into()));
-    assert!(matches!(other, Damage::Owner { .. }));
+    std::assert_matches!(other, Damage::Owner { .. });
 }
 
 proptest! {

@@ -28,7 +28,7 @@ impl Supervisor {
 
     /// All living processes of a node.
     fn processes(&self, node: &NodeId) -> Vec<i32> {
-        let all = self.nodes.get(node).map(Running::processes).unwrap_or_default();
+        let all = self.nodes.get(node).map_or_default(Running::processes);
         all.iter().map(|process| process.pid).collect()
     }
 

@@ -94,7 +94,7 @@ impl Running {
 
     /// All living processes of the node.
     pub(super) fn processes(&self) -> Vec<Process> {
-        self.reaper.map(family::living).unwrap_or_default()
+        self.reaper.map_or_default(family::living)
     }
 
     /// Signals all processes. Returns the confirmation if the effect is immediate; otherwise
@@ -136,7 +136,7 @@ impl Running {
             // A shutdown that needs SIGKILL was not graceful, however the main process ended.
             self.main_exit = self.main_exit.map(|_| KILLED);
         }
-        let victims = self.reaper.map(family::kill).unwrap_or_default();
+        let victims = self.reaper.map_or_default(family::kill);
         self.victims.extend(victims.iter().filter(|it| it.pid != self.pid).map(Process::id));
     }
 

@@ -45,7 +45,7 @@ impl Traced {
         for node in &mut self.nodes {
             let may_be_stuck = node.blocked.as_ref().is_none_or(|it| !it.is_empty());
             let program = node.program.filter(|_| may_be_stuck);
-            let mut tasks = program.map(|it| self.machine.blocked_tasks(it)).unwrap_or_default();
+            let mut tasks = program.map_or_default(|it| self.machine.blocked_tasks(it));
             if let Some(earlier) = &mut node.blocked {
                 keep_stuck(&mut tasks, earlier);
             }

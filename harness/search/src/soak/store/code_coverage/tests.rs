@@ -35,7 +35,7 @@ fn report(store: &Store, state: State) {
 }
 
 fn headline(tally: &Tally) -> String {
-    tally.code_coverage.report().map(|report| report.headline()).unwrap_or_default()
+    tally.code_coverage.report().map_or_default(|report| report.headline())
 }
 
 #[test]

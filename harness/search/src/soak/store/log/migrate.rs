@@ -65,7 +65,7 @@ fn record(mut record: Record) -> Record {
 /// releases that did not record the field, so it must not follow changes to the judge.
 fn ineffective_groups(reason: &str) -> BTreeSet<String> {
     let group = |reason: &str| {
-        let named = reason.strip_prefix("fault ")?.strip_suffix(" times and never took effect")?;
+        let named = reason.strip_circumfix("fault ", " times and never took effect")?;
         named.split_once(' ').map(|(group, _)| group.to_owned())
     };
     reason.split("; ").map(group).collect::<Option<_>>().unwrap_or_default()
