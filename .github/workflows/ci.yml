@@ -18,22 +18,8 @@ jobs:
         exclude:
           - steps: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 'nightly' || '' }}
     steps:
-      - uses: actions/checkout@v6
-      - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy
-      - run: rustup default stable
-      - uses: actions/setup-go@v6
-        with: { go-version: "1.27", cache: false }
-      - uses: actions/setup-python@v6
-        with: { python-version: "3.15" }
-      - uses: actions/setup-java@v5
-        with: { distribution: temurin, java-version: "25" }
-      - uses: actions/setup-node@v6
-        with: { node-version: "26" }
-      - if: matrix.steps == 'nightly'
-        run: pip install 'cmake==4.4.*'
-      - name: Select a compiler that knows -std=c23
-        if: contains(matrix.steps, 'lint')
-        run: sudo ln -s /usr/bin/gcc-14 /usr/local/bin/cc
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/toolchains
       - uses: Swatinem/rust-cache@v2
         with:
           key: ${{ strategy.job-index }}
@@ -44,8 +30,6 @@ jobs:
         run: sudo apt-get install -y gcc-aarch64-linux-gnu libjansson-dev libraft-dev libuv1-dev
       - if: contains(matrix.steps, 'lint')
         run: sudo apt-get update && sudo apt-get install -y cppcheck libjansson-dev
-      - name: Allow user namespaces, which Ubuntu 24.04 restricts
-        run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - name: Fail if the tracer's tests would be skipped
         if: startsWith(matrix.steps, 'test')
         run: |
@@ -66,7 +50,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - run: |
           version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
           docker run --rm --init --user "$(id -u)" --env HOME=/tmp --volume "$PWD:/source" --workdir /source \
@@ -83,15 +67,7 @@ jobs:
     env:
       CARGO_PROFILE_TEST_OPT_LEVEL: 1
     steps:
-      - uses: actions/checkout@v6
-      - run: rustup toolchain install stable --profile minimal && rustup default stable
-      - uses: actions/setup-go@v6
-        with: { go-version: "1.27", cache: false }
-      - uses: actions/setup-python@v6
-        with: { python-version: "3.15" }
-      - uses: actions/setup-java@v5
-        with: { distribution: temurin, java-version: "25" }
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/toolchains
       - uses: Swatinem/rust-cache@v2
-      - name: Allow user namespaces, which Ubuntu 24.04 restricts
-        run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: cargo test --workspace -- --include-ignored

@@ -6,15 +6,15 @@ on:
 permissions:
   contents: read
 env:
-  MDBOOK_VERSION: "0.5.2"
+  MDBOOK_VERSION: "0.5.4"
 jobs:
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - id: cache
-        uses: actions/cache@v5
+        uses: actions/cache@v6
         with:
           path: ~/.cargo/bin/mdbook
           key: mdbook-${{ env.MDBOOK_VERSION }}

@@ -15,8 +15,8 @@ jobs:
     runs-on: ${{ matrix.runner }}
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v6
-      - run: rustup toolchain install stable --profile minimal && rustup default stable
+      - uses: actions/checkout@v7
+      - run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
       - name: Install Redis and allow user namespaces, for the trial of the tracer
         if: runner.arch == 'X64'
         run: |
@@ -34,7 +34,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
       - run: docker build --file Containerfile --tag whitewater .
       - run: docker run --rm --init whitewater run --time-limit 5s || [ $? -eq 3 ]
 

@@ -10,20 +10,29 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 70
     steps:
-      - uses: actions/checkout@v6
+      - uses: actions/checkout@v7
         with:
           # A pull request is checked out as a merge commit, whose first parent is the base.
           fetch-depth: 2
       # The starter kits and the built-in adapters need these versions. Remove what you do not use.
-      - uses: actions/setup-go@v6
+      - uses: actions/setup-go@v7
         with: { go-version: "1.27", cache: false }
-      - uses: actions/setup-python@v6
+      - uses: actions/setup-python@v7
         with: { python-version: "3.15" }
-      - uses: actions/setup-java@v5
+      - uses: actions/setup-java@v6
         with: { distribution: temurin, java-version: "25" }
       - if: hashFiles('CMakeLists.txt') != ''
-        run: pip install 'cmake==4.4.*'
-      - uses: actions/cache/restore@v5
+        run: |
+          sudo add-apt-repository -y ppa:ubuntu-toolchain-r/test && sudo apt-get install -y g++-16
+          for link in cc:gcc gcc:gcc c++:g++ g++:g++; do sudo ln -s "/usr/bin/${link#*:}-16" "/usr/local/bin/${link%:*}"; done
+          pip install 'cmake==4.4.*'
+      - if: hashFiles('pom.xml') != ''
+        run: |
+          curl -fsSL https://repo.maven.apache.org/maven2/org/apache/maven/apache-maven/3.10.3/apache-maven-3.10.3-bin.tar.gz | tar -xzC "$RUNNER_TEMP"
+          echo "$RUNNER_TEMP/apache-maven-3.10.3/bin" >> "$GITHUB_PATH"
+      - if: hashFiles('Cargo.toml') != ''
+        run: rustup default 1.100
+      - uses: actions/cache/restore@v6
         id: cached
         with:
           path: .whitewater
@@ -33,7 +42,7 @@ jobs:
           WHITEWATER_URL: ${{ vars.WHITEWATER_URL }}
         run: sh install-whitewater.sh && echo "$PWD/.whitewater/bin" >> "$GITHUB_PATH"
       # A job that fails later saves no cache by itself.
-      - uses: actions/cache/save@v5
+      - uses: actions/cache/save@v6
         if: steps.cached.outputs.cache-hit != 'true'
         with:
           path: .whitewater

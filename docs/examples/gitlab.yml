@@ -13,7 +13,9 @@
     - export PATH="$HOME/.local/bin:/usr/local/go/bin:$PATH"
     - apt-get update && apt-get install -y pipx && pipx install uv && uv python install --default 3.15
     - if [ -f go.mod ] || [ -f client/go.mod ]; then curl -fsSL "https://go.dev/dl/go1.27.5.linux-$(dpkg --print-architecture).tar.gz" | tar -xzC /usr/local; fi
-    - if [ -f pom.xml ]; then apt-get install -y openjdk-25-jdk-headless maven; fi
+    - if [ -f pom.xml ]; then apt-get install -y openjdk-25-jdk-headless; fi
+    - if [ -f pom.xml ]; then curl -fsSL https://repo.maven.apache.org/maven2/org/apache/maven/apache-maven/3.10.3/apache-maven-3.10.3-bin.tar.gz | tar -xzC /usr/local --strip-components=1; fi
+    # This image has an older GCC. For the C kit, use the image gcc:16, and install Rust in it.
     - if [ -f CMakeLists.txt ]; then pipx install 'cmake==4.4.*'; fi
     - sh install-whitewater.sh
     - export PATH="$PWD/.whitewater/bin:$PATH"

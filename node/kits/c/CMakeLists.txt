@@ -2,6 +2,9 @@ cmake_minimum_required(VERSION 4.4)
 project(my-raft C) # For C++, add CXX.
 set(CMAKE_C_STANDARD 23)
 set(CMAKE_CXX_STANDARD 23)
+if(CMAKE_C_COMPILER_ID STREQUAL "GNU" AND CMAKE_C_COMPILER_VERSION VERSION_LESS 16)
+  message(FATAL_ERROR "This node needs GCC 16 or later, but ${CMAKE_C_COMPILER} is ${CMAKE_C_COMPILER_VERSION}.")
+endif()
 
 # whitewater needs the debug information for coverage and stack traces. Assertions stay enabled.
 add_compile_options(-g -O1 -Wall -Wextra)

@@ -16,8 +16,10 @@ is_outdated() {
 if { java -version 2>&1; pwd; echo "$@"; cat "$sources/pom.xml" "$sources"/lib/*.jar 2>/dev/null || true; } | is_outdated jars || [ ! -d jars ]; then
   rm -rf jars classes.jsa node.done
   mkdir jars
+  javac --release 25 --version >/dev/null 2>&1 || { echo "This node needs JDK 25 or later, but found $(javac -version 2>&1)." >&2; exit 1; }
   if grep -q '<dependency>' "$sources/pom.xml"; then
-    command -v mvn >/dev/null || { echo "Maven is needed for the dependencies in pom.xml: https://maven.apache.org" >&2; exit 1; }
+    mvn -B --version 2>/dev/null | grep -Eq '^Apache Maven (3\.[1-9][0-9]|[4-9])\.' ||
+      { echo "Maven 3.10 or later is needed for the dependencies in pom.xml: https://maven.apache.org" >&2; exit 1; }
     mvn -q -B -f "$sources/pom.xml" "$@" dependency:copy-dependencies -DoutputDirectory="$PWD/jars" >&2
   fi
   for jar in "$sources"/lib/*.jar; do
