@@ -47,8 +47,9 @@ impl Exit {
     }
 
     fn may_be_deliberate(&self) -> bool {
-        self.exit.status == "exit code 1 after the stop signal"
-            && crash_log::may_be_handled(&self.exit.log_tail)
+        let code = self.exit.status.strip_circumfix("exit code ", " after the stop signal");
+        code.and_then(|it| it.parse().ok())
+            .is_some_and(|code| crash_log::may_be_handled(&self.exit.log_tail, code))
     }
 
     fn undecided(&self) -> Check {

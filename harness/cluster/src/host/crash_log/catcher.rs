@@ -31,8 +31,10 @@ const PYTHON_CONTEXTS: [&str; 7] = [
 ];
 /// A signal handler may raise an exception in order to stop the program.
 const STOP_REQUESTS: [&str; 4] = ["SIGTERM", "SIGINT", "Shutdown", "Terminated"];
-/// The interpreter's exit code after an exception that nobody caught.
-const PYTHON_UNCAUGHT: i32 = 1;
+/// Lower-case words with which such an exception may be described, but also a failed shutdown.
+const STOP_WORDS: [&str; 6] = ["sigterm", "sigint", "signal", "shutdown", "terminated", "graceful"];
+/// The interpreter's exit codes after an exception that nobody caught, and if it then cannot flush.
+const PYTHON_UNCAUGHT: [i32; 2] = [1, 120];
 /// Netty's and Tomcat's words, for a log that does not name its loggers.
 const JAVA_CONTAINERS: [&str; 2] = ["reached at the tail of the pipeline", "Servlet.service() "];
 
@@ -44,6 +46,8 @@ pub(super) enum Catcher {
     Framework,
     /// A framework and the server's own handler would have printed the same.
     Unclear,
+    /// As `Unclear`, but the stack shows no framework. V8 omits the callers before an `await`.
+    LikelyServer,
     Server,
 }
 
@@ -141,13 +145,14 @@ fn of_java(record: &str, report: &[String]) -> Catcher {
     }
 }
 
-/// Express and Koa print the bare stack of a handler's error. Without them, the server has done so.
+/// Express and Koa print the bare stack of a handler's error.
 fn of_javascript(frames: &[(usize, &str)]) -> Catcher {
     let is_installed = |call: &str| call.contains("/node_modules/");
     let scripts = frames.iter().map(|it| it.1).filter(|it| place::is_of_script(it));
     match scripts.skip_while(|it| is_installed(it)).any(is_installed) {
         true => Catcher::Unclear,
-        false => Catcher::Server,
+        false if frames.is_empty() => Catcher::Server,
+        false => Catcher::LikelyServer,
     }
 }
 
@@ -173,29 +178,42 @@ pub(super) fn was_logged(lines: &[String], at: usize, code: i32) -> bool {
         return false;
     };
     let is_at_top = ["", "<module>", "_run_module_as_main"].contains(&first.function);
-    let has_own_code = code != PYTHON_UNCAUGHT && follows_record(lines, at);
+    let has_own_code = !PYTHON_UNCAUGHT.contains(&code) && follows_record(lines, at);
     !is_at_top || (has_own_code || is_stop_request(&lines[at])) && !is_bug(&lines[at])
 }
 
 /// Whether a log ends with a traceback that the interpreter and a handler at the top level would
 /// print alike, or with an error that the program may have raised in order to stop.
-pub fn may_be_handled(log: &[String]) -> bool {
+pub fn may_be_handled(log: &[String], code: i32) -> bool {
     let Some(&[at, ..]) = super::locate_crash(log).as_deref() else { return false };
-    let mentions_stop = STOP_REQUESTS.iter().any(|it| log[at].contains(it));
-    ends_traceback(&log[..at]) && (follows_record(log, at) || mentions_stop) && !is_bug(&log[at])
+    let has_own_code = !PYTHON_UNCAUGHT.contains(&code);
+    let mentions_stop = STOP_WORDS.iter().any(|it| log[at].to_lowercase().contains(it));
+
+    let is_open = has_own_code || follows_record(log, at) || mentions_stop;
+    ends_traceback(&log[..at]) && is_open && !is_bug(&log[at])
 }
 
 /// Whether the traceback of the error in line `at` may be attached to a log record.
 fn follows_record(lines: &[String], at: usize) -> bool {
-    let record = python::frames(lines, at).first().and_then(|it| lines.get(it.at.checked_sub(2)?));
-    record.is_some_and(|it| ["WARNING", "ERROR", "CRITICAL"].iter().any(|level| it.contains(level)))
+    let Some(header) = python::frames(lines, at).first().and_then(|it| it.at.checked_sub(1)) else {
+        return false;
+    };
+    match &lines[..header] {
+        // The record precedes the first error of a chain. Blank lines surround the link.
+        [.., _error, _, link, _] if python::is_chain_link(link) => {
+            follows_record(lines, header - 4)
+        }
+        [.., record] => ["WARNING", "ERROR", "CRITICAL"].iter().any(|it| record.contains(it)),
+        [] => false,
+    }
 }
 
-/// Whether an exception is named after the request, or has only the signal as its message.
-/// `ShutdownError` and `OSError: SIGTERM lost a write` are neither.
+/// Whether an exception has the name of the request, or only that as its message.
+/// `UncleanShutdown` and `OSError: SIGTERM lost a write` have neither.
 fn is_stop_request(error: &str) -> bool {
-    let (name, message) = error.split_once(": ").unwrap_or((error, ""));
-    STOP_REQUESTS.iter().any(|it| message == *it || name.ends_with(it))
+    let (path, message) = error.split_once(": ").unwrap_or((error, ""));
+    let name = path.rsplit('.').next().unwrap_or(path);
+    STOP_REQUESTS.contains(&message) || STOP_REQUESTS.contains(&name)
 }
 
 fn is_bug(error: &str) -> bool {

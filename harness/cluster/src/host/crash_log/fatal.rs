@@ -156,11 +156,20 @@ mod tests {
         // The interpreter prints the same after an unrelated record, so the judge leaves these open.
         let after_record = format!("ERROR lost a peer\n{PYTHON}");
         let with = |error: &str| PYTHON.replace("log.Gap: 7", error);
-        for log in [&after_record, &with("ShutdownError: 7"), &with("OSError: gap at SIGTERM")] {
-            assert!(has_crashed(1, log), "{log}");
-            assert!(catcher::may_be_handled(&super::super::excerpt(log)), "{log}");
+        let chain = format!("{after_record}\nDuring handling of the above exception\n\n{PYTHON}");
+        for (code, log) in [
+            (1, &after_record),
+            (1, &chain),
+            (120, &after_record),
+            (3, &PYTHON.to_owned()),
+            (1, &with("UncleanShutdown: 7")),
+            (1, &with("RuntimeError: received signal 15")),
+        ] {
+            assert!(has_crashed(code, log), "{log}");
+            assert!(catcher::may_be_handled(&super::super::excerpt(log), code), "{log}");
         }
-        assert!(!has_crashed(3, &after_record) && !has_crashed(1, &with("server.Shutdown")));
+        assert!(!catcher::may_be_handled(&super::super::excerpt(PYTHON), 1));
+        assert!(!has_crashed(3, &chain) && !has_crashed(1, &with("server.Shutdown")));
 
         let go = format!("panic: gap{GO}");
         for (status, log) in [(-11, ""), (-6, ""), (134, ""), (2, &go), (101, RUST), (1, PYTHON)] {

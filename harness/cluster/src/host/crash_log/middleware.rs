@@ -4,18 +4,44 @@
 /// chi indents its first line by one space.
 pub(super) const CHI: &str = " panic: ";
 
-/// The title of the page with which Express answers a request whose error nobody has handled.
-pub const ERROR_PAGE: &str = "<title>Error</title>";
-/// A history keeps only the start of a reply.
-const QUOTED_CHARS: usize = 60;
+/// The start of the reply with which Express answers a request whose error nobody has handled.
+const ERROR_PAGE: &str = "HTTP 500: <!DOCTYPE html>\n<html lang=\"en\">\n<head>\n\
+    <meta charset=\"utf-8\">\n<title>Error</title>\n</head>\n<body>\n<pre>";
+const ESCAPES: [(&str, &str); 7] = [
+    ("&", "&amp;"),
+    ("<", "&lt;"),
+    (">", "&gt;"),
+    ("\"", "&quot;"),
+    ("'", "&#39;"),
+    ("\n", "<br>"),
+    ("  ", " &nbsp;"),
+];
 
-/// Whether a reply is that page, and is about the error whose report begins with this line.
-pub fn is_error_page_of(reply: &str, error: &str) -> bool {
-    // The page escapes these characters, and a second space.
-    let plain = error.split(['&', '<', '>', '"', '\'']).next().unwrap_or(error);
-    let plain = plain.split("  ").next().unwrap_or(plain);
-    let start = String::from_iter(plain.chars().take(QUOTED_CHARS));
-    reply.contains(ERROR_PAGE) && reply.contains(&format!("<pre>{start}"))
+/// The text of that page. A history keeps only its start.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub struct ErrorPage(String);
+
+impl ErrorPage {
+    /// A part of every such reply that JSON does not escape.
+    pub const MARK: &str = "<title>Error</title>";
+
+    pub fn of(reply: &str) -> Option<ErrorPage> {
+        let text = reply.split_once(ERROR_PAGE)?.1.split("</").next()?.trim_suffix('<');
+        (!text.is_empty()).then(|| ErrorPage(text.to_owned()))
+    }
+
+    /// With `NODE_ENV=production`, the page does not name its error.
+    pub fn hides_error(&self) -> bool {
+        self.0 == "Internal Server Error"
+    }
+
+    pub fn quotes(&self, report: &[String]) -> bool {
+        // A server that quotes a defect in an error of its own has caught it.
+        let is_wrapper = report[0].starts_with("Error: ") && report[0].matches("Error").count() > 1;
+        let escaped =
+            ESCAPES.iter().fold(report.join("\n"), |text, (old, new)| text.replace(old, new));
+        !is_wrapper && escaped.starts_with(&self.0)
+    }
 }
 
 /// The panic and the function that raised it, as Go's runtime would print them.

@@ -27,7 +27,7 @@ pub use identity::{
 };
 pub use kind::ErrorKind;
 pub use memory_fault::{is_memory_fault, signal_of};
-pub use middleware::{ERROR_PAGE, is_error_page_of};
+pub use middleware::ErrorPage;
 pub use place::{Place, place_of_abort};
 pub use race::{MUTEX_MISUSE, RACE, Race};
 pub use uncaught::{Opening, Uncaught, UncaughtReader, kind_of_error};

@@ -44,6 +44,8 @@ pub enum Uncaught {
     /// A leak, a possible deadlock or a lack of threads, which may be harmless or the host's fault. Or a
     /// defect that the server may have caught itself.
     Hazard,
+    /// A defect that the server has caught, unless the reply to a client shows that it escaped.
+    Logged,
 }
 
 /// The beginning of a report, which its later lines may show to be harmless.
@@ -189,7 +191,8 @@ impl Opening {
             Catcher::Nobody => Uncaught::Error,
             Catcher::Framework if is_defect() => Uncaught::Error,
             Catcher::Unclear if is_defect() => Uncaught::Hazard,
-            Catcher::Framework | Catcher::Unclear | Catcher::Server => return None,
+            Catcher::LikelyServer if is_defect() => Uncaught::Logged,
+            _ => return None,
         };
         Some((kind, report))
     }
@@ -372,7 +375,7 @@ mod tests {
             (java("i.n.channel.Pipeline"), error),
             (java("a.Store"), none),
             (javascript("/node_modules/router/layer"), &[Uncaught::Hazard]),
-            (javascript("/b"), none),
+            (javascript("/b"), &[Uncaught::Logged]),
         ] {
             assert_eq!(reports(&log), expected, "{log}");
         }

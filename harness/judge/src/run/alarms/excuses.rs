@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::path::PathBuf;
 
-use cluster::host::crash_log::{self, ErrorKind, Uncaught, java};
+use cluster::host::crash_log::{self, ErrorKind, ErrorPage, Uncaught, java};
 use cluster::manifest::Manifest;
 use protocol::NodeId;
 use results::RunDir;
@@ -31,7 +31,7 @@ pub struct Excuses<'a> {
     time_of: Clock<'a>,
     history: PathBuf,
     /// The error pages with which it answered our clients.
-    error_pages: OnceCell<BTreeSet<String>>,
+    error_pages: OnceCell<BTreeSet<ErrorPage>>,
 }
 
 impl<'a> Excuses<'a> {
@@ -67,7 +67,7 @@ impl<'a> Excuses<'a> {
         report: &[String],
         message: &str,
     ) -> Option<Uncaught> {
-        let Excuses { manifest, node, .. } = self;
+        let (Excuses { manifest, node, .. }, kind) = (self, self.by_replies(kind, report)?);
         let is_allowed = |it: &String| has_words(message, it) || has_words(&report[0], it);
         if manifest.internal.allow_uncaught.iter().any(is_allowed) {
             return None;
@@ -98,26 +98,32 @@ impl<'a> Excuses<'a> {
             ErrorKind::LostConnection => Some(Uncaught::Hazard),
             // A stack seldom shows whether a stream belongs to a socket or to a file.
             ErrorKind::EndOfInput if mentions_socket(report) => Some(Uncaught::Hazard),
-            // The log does not show who caught it, but the reply does.
-            _ if kind == Uncaught::Hazard && self.has_error_page(&report[0]) => {
-                Some(Uncaught::Error)
-            }
             _ => Some(kind),
         }
     }
 
-    /// Whether a framework has answered one of our clients with this error.
-    fn has_error_page(&self, error: &str) -> bool {
-        let pages = self.error_pages.get_or_init(|| {
+    /// The log of Node.js does not show who caught an error, but the reply to its request may.
+    fn by_replies(&self, kind: Uncaught, report: &[String]) -> Option<Uncaught> {
+        match kind {
+            Uncaught::Error | Uncaught::Process => Some(kind),
+            _ if self.error_pages().iter().any(|it| it.quotes(report)) => Some(Uncaught::Error),
+            Uncaught::Hazard => Some(kind),
+            Uncaught::Logged => {
+                self.error_pages().iter().any(ErrorPage::hides_error).then_some(Uncaught::Hazard)
+            }
+        }
+    }
+
+    fn error_pages(&self) -> &BTreeSet<ErrorPage> {
+        self.error_pages.get_or_init(|| {
             // The checks of the history report one that cannot be read.
             let lines =
                 File::open(&self.history).into_iter().flat_map(|it| BufReader::new(it).lines());
-            let lines = lines.map_while(Result::ok).filter(|it| it.contains(crash_log::ERROR_PAGE));
+            let lines = lines.map_while(Result::ok).filter(|it| it.contains(ErrorPage::MARK));
             let events = lines.filter_map(|it| serde_json::from_str::<Json>(&it).ok());
             let own = events.filter(|it| it["node"] == self.node.as_str());
-            own.filter_map(|it| Some(it["error"].as_str()?.to_owned())).collect()
-        });
-        pages.iter().any(|it| crash_log::is_error_page_of(it, error))
+            own.filter_map(|it| ErrorPage::of(it["error"].as_str()?)).collect()
+        })
     }
 
     /// Whether our records explain a lost connection at this offset of the log.
@@ -169,18 +175,28 @@ mod tests {
 
     #[test]
     fn the_error_page_of_express_shows_that_an_assertion_has_escaped() {
-        let log = "AssertionError [ERR_ASSERTION]: 'k' is lost\n    at put (/a.js:1:2)\n    \
-            at run (/node_modules/router/layer.js:3:4)\n";
-        let answering = |node: &str, reply: &str| {
-            let history = serde_json::json!({ "node": node, "error": reply }).to_string();
-            check_with_history(Some(log), &history, |_| {}).verdict
+        let awaited = "AssertionError: 'k' is lost\n    at put (/a.js:1:2)\n";
+        let direct = &*format!("{awaited}    at run (/node_modules/router/layer.js:3:4)\n");
+        let page = |text: &str| {
+            "timeout: HTTP 500: <!DOCTYPE html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
+             <title>Error</title>\n</head>\n<body>\n<pre>"
+                .to_owned()
+                + text
         };
-        let page = "HTTP 500: <title>Error</title><pre>AssertionError [ERR_ASSERTION]: &#39;k";
+        let own = page("AssertionError: &#39;k&#39; is lost<br> &nbsp; &nbsp;at put (/a");
 
-        assert_eq!(answering("n1", page), Violation);
-        assert_eq!(answering("n2", page), Unknown);
-        assert_eq!(answering("n1", &page.replace("Assertion", "Type")), Unknown);
-        assert_eq!(answering("n1", "HTTP 500: AssertionError [ERR_ASSERTION]: 'k'"), Unknown);
+        for (node, reply, expected) in [
+            ("n1", own.clone(), [Violation, Violation]),
+            ("n2", own.clone(), [Unknown, Valid]),
+            ("n1", own.replace("put", "get"), [Unknown, Valid]),
+            ("n1", own.replace("500", "400"), [Unknown, Valid]),
+            ("n1", own.replace("<!DOCTYPE html>", ""), [Unknown, Valid]),
+            ("n1", page("Internal Server Error</pre>"), [Unknown, Unknown]),
+        ] {
+            let history = serde_json::json!({ "node": node, "error": reply }).to_string();
+            let verdict = |log| check_with_history(Some(log), &history, |_| {}).verdict;
+            assert_eq!([direct, awaited].map(verdict), expected, "{reply}");
+        }
     }
 
     #[test]
