@@ -82,7 +82,11 @@ impl ElectionSafety {
                         || cluster.replaced.contains_key(&voter)
                 }
                 false => {
+                    // Only the leader's own events would show that a vote for it has the wrong term.
+                    let mut votes = self.votes.iter().filter(|(key, _)| key.1 == voter);
                     !streams.is_complete(voter)
+                        || !streams.is_complete(place.node())
+                            && votes.any(|(_, to)| to.contains_key(leader))
                         || self.may_be_mistraced(voter, term, leader, names, gaps)
                 }
             };
