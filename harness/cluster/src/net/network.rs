@@ -395,6 +395,13 @@ impl Network {
         self.had_acknowledging_block.load(Ordering::Relaxed).then(|| limit.to_owned())
     }
 
+    /// Opens the proxies of the system file's UDP ports. Call it before a node starts.
+    pub async fn open_udp_ports(&self) {
+        if let Some(udp_proxy) = &self.udp_proxy {
+            udp_proxy.open_declared_ports().await;
+        }
+    }
+
     /// Describes a loss of data that no fault asked for, if there was one since the last call.
     pub fn take_overflow(&self) -> Option<String> {
         self.udp_proxy.as_ref()?.take_loss()

@@ -62,8 +62,7 @@ impl std::fmt::Debug for UdpProxy {
 }
 
 impl UdpProxy {
-    /// Starts proxying these ports between all nodes. Any other port is proxied once a node binds
-    /// it.
+    /// Proxies each port once a node binds it. [`UdpProxy::open_declared_ports`] opens `ports`.
     pub(super) fn begin(
         shared: &Arc<Shared>,
         namespaces: BTreeMap<NodeId, Arc<NetNamespace>>,
@@ -85,9 +84,7 @@ impl UdpProxy {
                 let (owner, peer) = (owner.clone(), peer.clone());
                 udp_proxy.spawn(async move {
                     loop {
-                        let ports = Vec::from_iter(
-                            proxy.ports.iter().chain(&*bound.borrow_and_update()).copied(),
-                        );
+                        let ports = bound.borrow_and_update().clone();
                         for port in ports {
                             proxy.socket(&(owner.clone(), peer.clone(), port)).await;
                         }
@@ -99,6 +96,18 @@ impl UdpProxy {
             }
         }
         udp_proxy
+    }
+
+    /// Opens the system file's ports between all nodes. That must end before a node starts: a
+    /// datagram would meet a closed port, or wait behind the remaining binds.
+    pub(super) async fn open_declared_ports(self: &Arc<Self>) {
+        for owner in self.namespaces.keys() {
+            for peer in self.namespaces.keys().filter(|peer| *peer != owner) {
+                for port in &self.ports {
+                    self.socket(&(owner.clone(), peer.clone(), *port)).await;
+                }
+            }
+        }
     }
 
     /// `None` after [`UdpProxy::stop`].

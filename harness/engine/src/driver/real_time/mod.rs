@@ -299,6 +299,7 @@ impl RealTime {
                 let checks = |node: &NodeId| (check(node), launcher.surveyor(node));
                 let connections =
                     Connections::begin(config, checks, began, messages, program, &events, clients)?;
+                connections.network.open_udp_ports().await;
 
                 if let Some(observing) = &observing {
                     connections.network.tap(observing.feed.clone());
