@@ -24,19 +24,20 @@ def insert(path: Path, pattern: str, text: str) -> None:
 def main() -> int:
     page = (ROOT / "docs/internals/extending.md").read_text()
     fault, rule, name = map(textwrap.dedent, re.findall(r"```rust\n(.*?) *```", page, re.DOTALL))
-    target = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve() / "ci-recipes"
+    # The copy keeps the files' times and the profile of .ci/run, so only the changed crates and their dependants are checked.
+    target = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
     with tempfile.TemporaryDirectory() as folder:
         copy = Path(folder)
         for file in subprocess.check_output(["git", "ls-files"], cwd=ROOT, text=True).splitlines():
             (copy / file).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(ROOT / file, copy / file, follow_symlinks=False)
+            shutil.copy2(ROOT / file, copy / file, follow_symlinks=False)
         insert(copy / "harness/cluster/src/nemesis/kinds/pause.rs", r" KINDS: .* = &\[", fault)
         invariants = copy / "checker/src/invariants"
         (invariants / "own_term_entries.rs").write_text(rule)
         insert(invariants / "mod.rs", r"^mod node_state;", "mod own_term_entries;")
         insert(invariants / "mod.rs", r"^rules! \{", "own_term_entries: OwnTermEntries,")
         insert(invariants / "finding.rs", r"^invariants! \{", name)
-        return subprocess.call(["cargo", "check", "--quiet", "--target-dir", str(target)], cwd=copy)
+        return subprocess.call(["cargo", "check", "--quiet", "--workspace", "--profile", "ci", "--target-dir", str(target)], cwd=copy)
 
 
 if __name__ == "__main__":

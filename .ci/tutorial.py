@@ -1,22 +1,95 @@
 #!/usr/bin/env python3
-"""Follows docs/start/tutorial.md as a reader would, and checks the outcome of every command.
+"""Follows a page of the manual as a reader would, and checks the exit codes and violated checks of its commands.
 
-A `python` block replaces node.py or, if it is indented, methods of its class. In a `console` block, the
-output under a command gives the expected exit code and violated checks. Its other text is not compared.
+It runs the blocks `sh` and `console`, in a copy of the examples. A `text` block before the next of those shows their output.
+A command must exit with 1 if it has `--until violation` or shows a violation, and otherwise with 0. Comments before a block
+change that:
+
+    <!-- ci skip: WHY -->           the block cannot run here
+    <!-- ci before: COMMAND -->     makes what the reader would have
+    <!-- ci replace: OLD -> NEW --> changes the commands' text
+    <!-- ci exit: 1 0|3 -->         the allowed exit codes of each command
+
+In the tutorial, a `python` block replaces node.py or, if it is indented, methods of its class.
 """
 
 import argparse
 import json
 import os
 import re
-import shlex
+import shutil
 import subprocess
 import sys
 import tempfile
+from collections.abc import Iterator
+from dataclasses import dataclass, field
 from pathlib import Path
 
-PAGE = Path(__file__).resolve().parent.parent / "docs/start/tutorial.md"
+ROOT = Path(__file__).resolve().parent.parent
+TUTORIAL = ROOT / "docs/start/tutorial.md"
 END_OF_CLASS = '\n\nif __name__ == "__main__":'
+# What the commands of the manual read from a checkout.
+COPIED = ["docs/examples", "node", "results/corpus"]
+# A soak or a search for minutes or hours gets this long.
+SHORT = "20s"
+TIMEOUT_S = 1800
+
+
+@dataclass
+class Block:
+    line: int
+    language: str
+    text: str
+    comments: list[tuple[str, str]]
+    shown: str = ""
+
+    def said(self, key: str) -> list[str]:
+        return [value for name, value in self.comments if name == key]
+
+
+@dataclass
+class Command:
+    text: str
+    shown: str = ""
+
+
+def blocks(page: Path) -> list[Block]:
+    text, found = page.read_text(), list[Block]()
+    for it in re.finditer(r"^((?:<!-- ci .*\n)*)```(\w*)\n((?s:.*?))^```$", text, re.MULTILINE):
+        comments = re.findall(r"<!-- ci (\w+): (.*) -->", it[1])
+        block = Block(text.count("\n", 0, it.start(2)) + 1, it[2], it[3], comments)
+        if len(comments) != it[1].count("\n") or {name for name, _ in comments} - {"skip", "before", "replace", "exit"}:
+            raise SystemExit(f"{page}:{block.line}: a comment is not understood")
+        if block.language == "text" and found and found[-1].language == "sh" and not found[-1].shown:
+            found[-1].shown = block.text
+        found.append(block)
+    return found
+
+
+def runnable(page: Path) -> list[Block]:
+    return [it for it in blocks(page) if it.language in ("sh", "console") and not it.said("skip")]
+
+
+def commands(block: Block) -> Iterator[Command]:
+    if block.language == "console":
+        for session in re.split(r"^\$ ", block.text, flags=re.MULTILINE)[1:]:
+            yield Command(*session.split("\n", 1))
+        return
+
+    lines, text = block.text.splitlines(keepends=True), ""
+    for number, line in enumerate(lines, start=1):
+        text += line
+        # bash only warns about a here-document without its end.
+        if not line.endswith("\\\n") and not subprocess.run(["bash", "-n"], input=text, capture_output=True, text=True).stderr:
+            yield Command(text.strip(), block.shown if number == len(lines) else "")
+            text = ""
+    if text:
+        raise SystemExit(f"line {block.line}: this is no command: {text}")
+
+
+def violations(output: str) -> set[str]:
+    first = re.findall(r"^violation +([a-z-]+)", output, re.MULTILINE)
+    return {*first, *re.findall(r"^  ([a-z-]+) ", output.partition("Also violated")[2], re.MULTILINE)}
 
 
 def methods(code: str) -> dict[str, str]:
@@ -38,67 +111,107 @@ def edit(source: str, block: str) -> str:
     return source
 
 
-def check(whitewater: Path, args: list[str], shown: str, cwd: Path, verbose: bool) -> None:
-    """Runs a command, and compares its outcome with the output that the page shows."""
-    expected = set(re.findall(r"^violation +([a-z-]+)", shown, re.MULTILINE))
-    expected.update(re.findall(r"^  ([a-z-]+) ", shown.partition("Also violated")[2], re.MULTILINE))
-    fails = bool(expected)
-    earlier = set(cwd.glob("results/runs/*/verdict.json"))
+@dataclass
+class Shell:
+    """Keeps the working directory and the variables from one command to the next."""
+
+    variables: dict[str, str]
+    verdicts: set[Path] = field(default_factory=set)
+
+    @property
+    def cwd(self) -> Path:
+        return Path(self.variables["PWD"])
+
+    def run(self, command: str) -> tuple[int, str]:
+        with tempfile.NamedTemporaryFile("r") as saved:
+            script = f"set -a -o pipefail\n{command}\nset -- $?; env -0 >{saved.name}; exit $1"
+            done = subprocess.run(
+                ["bash", "-c", script],
+                cwd=self.cwd,
+                env=self.variables,
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                text=True,
+                errors="replace",
+                timeout=TIMEOUT_S,
+            )
+            self.variables = dict(it.split("=", 1) for it in saved.read().split("\0") if it) or self.variables
+        return done.returncode, done.stderr + done.stdout
+
+    def newly_violated(self) -> set[str]:
+        new = set(self.cwd.glob("results/runs/*/verdict.json")) - self.verdicts
+        self.verdicts |= new
+        return {it["name"] for path in new for it in json.loads(path.read_text())["checks"] if it["verdict"] == "violation"}
+
+
+def check(block: Block, shell: Shell, verbose: bool) -> Iterator[str]:
+    """Runs a block, and yields how its outcome differs from the page."""
+    for preparation in block.said("before"):
+        code, output = shell.run(preparation)
+        if code != 0:
+            yield f"{output}\n`{preparation}` exited with {code}"
+
+    steps = list(commands(block))
+    by_default = [str(int("--until violation" in it.text or bool(violations(it.shown)))) for it in steps]
+    for command, codes in zip(steps, " ".join(block.said("exit")).split() or by_default, strict=True):
+        text = re.sub(r"(--for|--budget) \d+[mh]\b", rf"\1 {SHORT}", command.text)
+        for replacement in block.said("replace"):
+            old, new = replacement.split(" -> ")
+            text = text.replace(old, new)
+        print("$", text, flush=True)
+
+        code, output = shell.run(text)
+        expected, violated = violations(command.shown), shell.newly_violated() | violations(output)
+        if verbose:
+            print(output)
+        if str(code) not in codes.split("|") or not expected <= violated:
+            yield f"{output}\n`{text}` must exit with {codes} and violate {sorted(expected)}, but gave {code} and {sorted(violated)}"
+
+
+def follow(page: Path, shell: Shell, verbose: bool) -> Iterator[str]:
+    for block in blocks(page):
+        if why := block.said("skip"):
+            print(f"line {block.line} is not run: {why[0]}")
+        elif block.language in ("sh", "console"):
+            yield from (f"{it} ({page.name}, line {block.line})" for it in check(block, shell, verbose))
+        elif page == TUTORIAL and block.language == "python":
+            node = shell.cwd / "node.py"
+            node.write_text(edit(node.read_text(), block.text))
+        elif page == TUTORIAL and block.language == "toml":
+            system = shell.cwd / "system.toml"
+            system.write_text(system.read_text().replace(f"# {block.text}", block.text))
+
+
+def open_shell(whitewater: Path, folder: Path) -> Shell:
+    for file in subprocess.check_output(["git", "ls-files", "-z", *COPIED], cwd=ROOT, text=True).split("\0")[:-1]:
+        (folder / file).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(ROOT / file, folder / file)
+
     # Nodes start often, so bypass version managers' slow shims for python3.
-    env = {**os.environ, "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}"}
-    env.pop("PYTHONDONTWRITEBYTECODE", None)
-    done = subprocess.run([str(whitewater), *args], cwd=cwd, env=env, capture_output=True, text=True, timeout=600)
-    violated = {
-        result["name"]
-        for path in set(cwd.glob("results/runs/*/verdict.json")) - earlier
-        for result in json.loads(path.read_text())["checks"]
-        if result["verdict"] == "violation"
-    }
-    if verbose:
-        print(done.stdout)
-    if done.returncode != int(fails) or not expected <= violated:
-        raise SystemExit(
-            f"{done.stderr}{done.stdout}\nexpected exit code {int(fails)} and violations {sorted(expected)}, "
-            f"got {done.returncode} and {sorted(violated)}"
-        )
+    path = os.pathsep.join([str(whitewater.parent), str(Path(sys.executable).parent), os.environ["PATH"]])
+    variables = {**os.environ, "PATH": path, "PWD": str(folder), "CHECKOUT": str(ROOT), "WHITEWATER_DEFAULT_SEED": "1"}
+    for name in "PYTHONDONTWRITEBYTECODE", "CARGO_TARGET_DIR":
+        variables.pop(name, None)
+    return Shell(variables)
 
 
-def follow(whitewater: Path, cwd: Path, verbose: bool) -> None:
-    blocks = re.findall(r"^```(\w*)\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
-    if {language for language, _ in blocks} != {"python", "toml", "console"}:
-        raise SystemExit("the page must have `python`, `toml` and `console` blocks, and no others")
-    for language, block in blocks:
-        if language == "python":
-            node = cwd / "node.py"
-            node.write_text(edit(node.read_text(), block))
-            continue
-        if language == "toml":
-            system = cwd / "system.toml"
-            system.write_text(system.read_text().replace(f"# {block}", block))
-            continue
-        for session in re.split(r"^\$ ", block, flags=re.MULTILINE)[1:]:
-            command, _, shown = session.partition("\n")
-            print("$", command, flush=True)
-            program, *args = shlex.split(command)
-            if program == "cd":
-                cwd /= args[0]
-            elif program == "whitewater":
-                check(whitewater, args, shown, cwd, verbose)
-            else:
-                raise SystemExit(f"unsupported command: {command}")
-
-
-def main() -> None:
-    parser = argparse.ArgumentParser(description=__doc__)
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("whitewater", type=Path, help="path of the binary")
-    parser.add_argument("--keep", type=Path, metavar="DIR", help="work in DIR, and leave the finished Raft there")
+    parser.add_argument("pages", type=Path, nargs="*", default=[TUTORIAL], help="default: the tutorial")
+    parser.add_argument("--keep", type=Path, metavar="DIR", help="work in DIR, and leave the results there")
     parser.add_argument("--verbose", action="store_true", help="print the outputs, to update the page")
     args = parser.parse_args()
-    with tempfile.TemporaryDirectory() as temporary:
-        folder = args.keep or Path(temporary)
-        folder.mkdir(parents=True, exist_ok=True)
-        follow(args.whitewater.resolve(), folder, args.verbose)
+
+    has_failed = False
+    for page in args.pages:
+        with tempfile.TemporaryDirectory() as temporary:
+            shell = open_shell(args.whitewater.resolve(), (args.keep or Path(temporary)).resolve())
+            for difference in follow(page.resolve(), shell, args.verbose):
+                print(difference, file=sys.stderr, flush=True)
+                has_failed = True
+    return int(has_failed)
 
 
 if __name__ == "__main__":
-    main()
+    raise SystemExit(main())

@@ -2,21 +2,17 @@ name: ci
 on:
   push:
   pull_request:
-  schedule:
-    - cron: "17 3 * * *"
   workflow_dispatch:
 permissions:
   contents: read
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ matrix.steps == 'nightly' && 180 || 90 }}
+    timeout-minutes: 90
     strategy:
       fail-fast: false
       matrix:
-        steps: [format lint clippy doc bft, test --part 1/2 smoke, test --part 2/2 tutorial, nightly]
-        exclude:
-          - steps: ${{ (github.event_name == 'push' || github.event_name == 'pull_request') && 'nightly' || '' }}
+        steps: [format lint clippy doc recipes, test --part 1/2 smoke, test --part 2/2 tutorial, turns]
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/toolchains
@@ -24,9 +20,9 @@ jobs:
         with:
           key: ${{ strategy.job-index }}
       - name: Install gdb, without which the debugger's tests are skipped
-        if: startsWith(matrix.steps, 'test') || matrix.steps == 'nightly'
+        if: startsWith(matrix.steps, 'test') || matrix.steps == 'turns'
         run: sudo apt-get update && sudo apt-get install -y gdb
-      - if: matrix.steps == 'nightly'
+      - if: matrix.steps == 'turns'
         run: sudo apt-get install -y gcc-aarch64-linux-gnu libjansson-dev libraft-dev libuv1-dev
       - if: contains(matrix.steps, 'lint')
         run: sudo apt-get update && sudo apt-get install -y cppcheck libjansson-dev
@@ -37,7 +33,7 @@ jobs:
           target/ci/whitewater doctor --format json |
             jq -e 'map(select(.name == "traced-programs" or .name == "network-namespace").available) == [true, true]'
       - run: .ci/run ${{ matrix.steps }}
-      - if: failure() && matrix.steps == 'nightly'
+      - if: failure() && matrix.steps == 'turns'
         uses: actions/upload-artifact@v7
         with:
           name: failing-fuzz-inputs

@@ -208,13 +208,13 @@ mod tests {
     #[test]
     fn the_shipped_lists_load_and_name_documented_bugs() {
         let found = include_str!("../../../../docs/evidence/bugs.md");
-        let commands = include_str!("../../../../results/bugs/commands.tsv");
+        let tests = include_str!("../../../../results/bugs/bugs.tsv");
         for name in names("published.toml") {
-            assert!(commands.contains(&format!("\n{name}\t")), "{name} has no command");
+            assert!(tests.contains(&format!("\n{name}\t")), "{name} has no test");
         }
-        for row in commands.lines().filter(|it| !it.starts_with('#')) {
+        for row in tests.lines().filter(|it| !it.starts_with('#')) {
             let columns: Vec<&str> = row.split('\t').collect();
-            assert_eq!(columns.len(), 7, "{row}");
+            assert_eq!(columns.len(), 6, "{row}");
             assert!(found.contains(columns[0]), "bugs.md lacks {}", columns[0]);
         }
         assert!(names("real.toml").len() >= 20);

@@ -1,0 +1,160 @@
+#!/usr/bin/env python3
+"""Runs the checks of .ci/turns.tsv: the day's turn, or all of them.
+
+The list is cut into turns of about ten minutes on two cores. The day of the last commit selects one, so a contributor and CI run
+the same. With --all, a check that has passed on the same code is not repeated, so an interrupted run goes on where it stopped.
+"""
+
+import argparse
+import hashlib
+import os
+import re
+import signal
+import subprocess
+import time
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from dataclasses import dataclass
+from pathlib import Path
+
+ROOT = Path(__file__).resolve().parent.parent
+LIST = ROOT / ".ci/turns.tsv"
+STATE = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "ci-turns"
+# The costs are measured with this many checks at once.
+JOBS = 2
+TURN_S = 600
+DAY_S = 86_400
+# The exit code of a script whose tools cannot be installed.
+SKIPPED = 77
+SHOWN_LINES = 60
+
+
+@dataclass(frozen=True)
+class Check:
+    name: str
+    # None if it was never measured.
+    seconds: int | None
+    command: str
+
+
+def read() -> list[Check]:
+    rows = (line.split("\t") for line in LIST.read_text().splitlines() if line and not line.startswith("#"))
+    return [Check(name, None if seconds == "-" else int(seconds), command) for name, seconds, command in rows]
+
+
+def turns(checks: list[Check]) -> list[list[Check]]:
+    """Keeps the order of the list, in which neighbours share their builds."""
+    cut: list[list[Check]] = []
+    room = 0
+    for check in checks:
+        cost = TURN_S if check.seconds is None else check.seconds
+        if cost > room:
+            cut.append([])
+            room = JOBS * TURN_S
+        cut[-1].append(check)
+        room -= cost
+    return cut
+
+
+def git(*arguments: str) -> bytes:
+    return subprocess.check_output(["git", *arguments], cwd=ROOT)
+
+
+def passed_file() -> Path:
+    """Names the passes of this code. Recording their costs does not change the code."""
+    others = ["--", ".", f":!{LIST.relative_to(ROOT)}"]
+    return STATE / f"{hashlib.sha256(git('ls-files', '--stage', *others) + git('diff', *others)).hexdigest()[:16]}.tsv"
+
+
+class Runner:
+    def __init__(self) -> None:
+        self.running: set[subprocess.Popen[bytes]] = set()
+
+    def run(self, check: Check) -> tuple[int, int, Path]:
+        """Returns the exit code, the seconds and the log."""
+        log, began = STATE / f"{re.sub(r'[^\w.@-]+', '-', check.name)}.log", time.monotonic()
+        with log.open("wb") as output:
+            command = ["bash", "-ec", check.command]
+            child = subprocess.Popen(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=output, stderr=output, process_group=0)
+        self.running.add(child)
+        code = child.wait()
+        self.running.remove(child)
+        return code, round(time.monotonic() - began), log
+
+    def run_all(self, checks: list[Check], passes: Path) -> list[str]:
+        """Returns the names of those that failed."""
+        failed, pool = [], ThreadPoolExecutor(JOBS)
+        try:
+            futures = {pool.submit(self.run, it): it for it in checks}
+            for future in as_completed(futures):
+                check, (code, seconds, log) = futures[future], future.result()
+                output = log.read_text(errors="replace")
+                print(f"{seconds:5} s  {check.name}", *re.findall(r"(?:SKIPPED|RETRIED) .*", output), sep="\n", flush=True)
+                if code == SKIPPED:
+                    print(f"SKIPPED {check.name}: its tools cannot be installed")
+                elif code != 0:
+                    print(*output.splitlines()[-SHOWN_LINES:], f"FAILED {check.name} ({log})", sep="\n", flush=True)
+                    failed.append(check.name)
+                else:
+                    with passes.open("a") as file:
+                        print(check.name, seconds, sep="\t", file=file)
+        finally:
+            pool.shutdown(wait=False, cancel_futures=True)
+            for child in list(self.running):
+                os.killpg(child.pid, signal.SIGTERM)
+        return failed
+
+
+def read_passes(passes: Path) -> dict[str, str]:
+    lines = passes.read_text().splitlines(keepends=True) if passes.exists() else []
+    # A kill or a full disk may have cut the last line short.
+    return {found[1]: found[2] for line in lines if (found := re.fullmatch(r"([^\t]+)\t(\d+)\n", line))}
+
+
+def record(costs: dict[str, str]) -> None:
+    new = LIST.with_suffix(".new")
+    new.write_text(re.sub(r"(?m)^([^#\t\n]+)\t([^\t]+)", lambda it: f"{it[1]}\t{costs.get(it[1], it[2])}", LIST.read_text()))
+    new.replace(LIST)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("pattern", nargs="?", help="run the checks whose names match this regular expression")
+    parser.add_argument("--all", action="store_true", help="run every check that has not yet passed on this code")
+    parser.add_argument("--turn", type=int, metavar="N", help="run this turn")
+    parser.add_argument("--part", default="1/1", metavar="K/N", help="with --all: run every Nth turn from the Kth")
+    parser.add_argument("--list", action="store_true", help="print the turns")
+    parser.add_argument("--record", action="store_true", help="write the times of the passes into the list")
+    args = parser.parse_args()
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+
+    cut = turns(read())
+    today = int(git("log", "-1", "--format=%at")) // DAY_S % len(cut) + 1
+    if args.list:
+        for number, turn in enumerate(cut, start=1):
+            print(f"turn {number}{' (today)' * (number == today)}", *(f"{it.seconds or '-':>5} s  {it.name}" for it in turn), sep="\n")
+        return 0
+
+    part = re.fullmatch(r"([1-9]\d*)/([1-9]\d*)", args.part)
+    if not part or int(part[1]) > int(part[2]) or args.turn not in (None, *range(1, len(cut) + 1)):
+        parser.error(f"a part is K/N with 1 <= K <= N, and there are {len(cut)} turns")
+    if args.all or args.pattern:
+        chosen = [it for turn in cut[int(part[1]) - 1 :: int(part[2])] for it in turn if re.search(args.pattern or "", it.name)]
+    else:
+        print(f"turn {args.turn or today} of {len(cut)}")
+        chosen = cut[(args.turn or today) - 1]
+    if not chosen:
+        parser.error("no check was selected")
+
+    STATE.mkdir(parents=True, exist_ok=True)
+    passes, began = passed_file(), time.monotonic()
+    done = read_passes(passes) if args.all else {}
+    due = [it for it in chosen if it.name not in done]
+    failed = Runner().run_all(due, passes)
+    print(f"{len(due)} checks ran in {time.monotonic() - began:.0f} s, and {len(failed)} failed; {len(chosen) - len(due)} had passed before")
+    if args.record:
+        record(read_passes(passes))
+    return int(bool(failed))
+
+
+if __name__ == "__main__":
+    raise SystemExit(main())

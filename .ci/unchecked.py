@@ -1,0 +1,59 @@
+#!/usr/bin/env python3
+"""Lists the bugs, pages and examples that no check runs, and the counts of bugs that the manual gets wrong."""
+
+import re
+import subprocess
+import tomllib
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+
+import turns
+import tutorial
+
+ROOT = turns.ROOT
+EXAMPLES = "docs/examples/"
+# The places that can run an example, besides the commands of the manual.
+CHECKS = [".ci/*", "results/bugs/bugs.tsv", "*.rs"]
+
+
+def tracked(*patterns: str) -> list[str]:
+    return subprocess.check_output(["git", "ls-files", *patterns], cwd=ROOT, text=True).splitlines()
+
+
+def bugs() -> list[list[str]]:
+    return [it.split("\t") for it in (ROOT / "results/bugs/bugs.tsv").read_text().splitlines() if not it.startswith("#")]
+
+
+def unlisted() -> Iterator[str]:
+    needed = {f"bugs {tomllib.loads((ROOT / file).read_text())['system']}" for _, _, file, *_ in bugs()}
+    pages = (it for it in tracked("README.md", "docs/*.md") if ROOT / it != tutorial.TUTORIAL)
+    needed |= {f"page {it}" for it in pages if tutorial.runnable(ROOT / it)}
+    for name in sorted(needed - {it.name for it in turns.read()}):
+        yield f".ci/turns.tsv lacks `{name}`"
+
+
+def unused() -> Iterator[str]:
+    """A directory of examples is one program, so a check need only name a part of it."""
+    texts = [(ROOT / it).read_text() for it in tracked(*CHECKS)]
+    texts += [block.text for page in tracked("README.md", "docs/*.md") for block in tutorial.runnable(ROOT / page)]
+    text = "\n".join(texts)
+    for name in sorted({Path(it.removeprefix(EXAMPLES)).parts[0] for it in tracked(EXAMPLES)}):
+        if not re.search(rf"examples/{re.escape(name)}(?![\w.-])", text):
+            yield f"no check uses {EXAMPLES}{name}"
+
+
+def miscounted() -> Iterator[str]:
+    count = Counter(kind for _, kind, *_ in bugs())
+    for page, claim in [
+        ("README.md", f"{count['published']} published bugs and {count['jepsen']} of Jepsen's findings"),
+        ("docs/evidence/bugs.md", f"{count['published']} published bugs"),
+        ("docs/evidence/bugs.md", f"{count['new']} of its own"),
+        ("docs/evidence/bugs.md", f"These {count['jepsen']} findings"),
+    ]:
+        if claim not in (ROOT / page).read_text():
+            yield f"{page} must say `{claim}`, as results/bugs/bugs.tsv does"
+
+
+if __name__ == "__main__":
+    raise SystemExit("\n".join([*unlisted(), *unused(), *miscounted()]) or None)
