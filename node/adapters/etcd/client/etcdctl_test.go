@@ -12,8 +12,8 @@ func TestRequestsBecomeCommandsOrNothing(t *testing.T) {
 	put := &pb.PutRequest{Key: []byte("it's"), Value: []byte("-1"), Lease: 26}
 	unchanged := &pb.Compare{Key: []byte("k"), Target: pb.Compare_MOD, TargetUnion: &pb.Compare_ModRevision{ModRevision: 4}}
 	remove := &pb.RequestOp{Request: &pb.RequestOp_RequestDeleteRange{RequestDeleteRange: &pb.DeleteRangeRequest{Key: []byte("a b")}}}
-	watch := func(request pb.WatchCreateRequest) any {
-		return &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &request}}
+	watch := func(request *pb.WatchCreateRequest) any {
+		return &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: request}}
 	}
 
 	for _, c := range []struct {
@@ -39,13 +39,13 @@ func TestRequestsBecomeCommandsOrNothing(t *testing.T) {
 		},
 		{&pb.LeaseGrantRequest{TTL: 60}, `etcdctl --endpoints=e -w json lease grant 60`},
 		{&pb.LeaseGrantRequest{ID: 26, TTL: 60}, `curl -sS http://e/v3/lease/grant -d '{"ID":"26","TTL":60}'`},
-		{watch(pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 2}), `etcdctl --endpoints=e -w json watch --rev=2 k &`},
-		{watch(pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}}), `etcdctl --endpoints=e -w json watch --prefix '' &`},
+		{watch(&pb.WatchCreateRequest{Key: []byte("k"), StartRevision: 2}), `etcdctl --endpoints=e -w json watch --rev=2 k &`},
+		{watch(&pb.WatchCreateRequest{Key: []byte{0}, RangeEnd: []byte{0}}), `etcdctl --endpoints=e -w json watch --prefix '' &`},
 		{
 			&pb.TxnRequest{Compare: []*pb.Compare{unchanged}, Failure: []*pb.RequestOp{remove}},
 			`printf '%s\n' 'mod("k") = "4"' '' '' 'del "a b"' '' | etcdctl --endpoints=e -w json txn`,
 		},
-		{watch(pb.WatchCreateRequest{Key: []byte("k"), Filters: []pb.WatchCreateRequest_FilterType{0}}), `curl -sS http://e/v3/watch -d '{"create_request":{"key":"aw==","filters":[0]}}' -N &`},
+		{watch(&pb.WatchCreateRequest{Key: []byte("k"), Filters: []pb.WatchCreateRequest_FilterType{0}}), `curl -sS http://e/v3/watch -d '{"create_request":{"key":"aw==","filters":[0]}}' -N &`},
 		{&pb.PutRequest{Key: []byte("a\nb")}, ""},
 		{&pb.StatusRequest{}, ""},
 	} {

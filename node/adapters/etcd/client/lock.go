@@ -10,7 +10,6 @@ import (
 	"sync"
 	"time"
 
-	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
@@ -90,8 +89,8 @@ func lock(ctx context.Context, node, name string, lease clientv3.LeaseID) (int64
 	defer cancel()
 	mutex := concurrency.NewMutex(session, name)
 	err = mutex.Lock(ctx)
-	owner := pb.Compare(mutex.IsOwner())
-	return owner.GetCreateRevision(), err
+	owner := mutex.IsOwner()
+	return owner.GetCompare().GetCreateRevision(), err
 }
 
 func release(ctx context.Context, node string, r lockRequest) (Fields, error) {

@@ -144,7 +144,7 @@ func (w *watcher) open() error {
 		return err
 	}
 	key, end := w.bounds()
-	request := pb.WatchCreateRequest{
+	request := &pb.WatchCreateRequest{
 		Key: []byte(key), RangeEnd: []byte(end), StartRevision: w.Revision, PrevKv: w.PrevKV,
 		ProgressNotify: w.Progress && !w.OnRequest,
 	}
@@ -172,7 +172,7 @@ func (w *watcher) open() error {
 	w.reply["created"], w.incoming = w.created, make(chan *pb.WatchResponse, readAhead)
 	go w.read()
 	for i := 0; w.Slow && i < slowCopies; i++ {
-		w.create(pb.WatchCreateRequest{Key: request.Key, RangeEnd: request.RangeEnd})
+		w.create(&pb.WatchCreateRequest{Key: request.Key, RangeEnd: request.RangeEnd})
 	}
 	if 0 < w.Revision && w.Revision <= w.created {
 		w.receive(catchUp, func() bool { return w.hasEvents })
@@ -181,15 +181,15 @@ func (w *watcher) open() error {
 }
 
 // send ignores errors, because the method read detects a broken stream.
-func (w *watcher) send(request pb.WatchRequest) { _ = w.stream.Send(&request) }
+func (w *watcher) send(request *pb.WatchRequest) { _ = w.stream.Send(request) }
 
-func (w *watcher) create(request pb.WatchCreateRequest) {
-	w.send(pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: &request}})
+func (w *watcher) create(request *pb.WatchCreateRequest) {
+	w.send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CreateRequest{CreateRequest: request}})
 }
 
 func (w *watcher) requestProgress() {
 	if w.Progress {
-		w.send(pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}})
+		w.send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_ProgressRequest{ProgressRequest: &pb.WatchProgressRequest{}}})
 	}
 }
 
@@ -255,7 +255,7 @@ func (w *watcher) add(response *pb.WatchResponse) {
 }
 
 func (w *watcher) cancel(id int64) {
-	w.send(pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: id}}})
+	w.send(&pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{CancelRequest: &pb.WatchCancelRequest{WatchId: id}}})
 }
 
 // settle waits briefly for both kinds of progress notification, and reports whether the watch needs
@@ -263,7 +263,7 @@ func (w *watcher) cancel(id int64) {
 func (w *watcher) settle() bool {
 	// A completed round trip proves that the node serves the stream, however slow the host is.
 	id := slowCopies + w.polls
-	w.create(pb.WatchCreateRequest{Key: []byte{0}, WatchId: id})
+	w.create(&pb.WatchCreateRequest{Key: []byte{0}, WatchId: id})
 	w.cancel(id)
 	w.receive(catchUp, func() bool { return w.echoed > 0 })
 	if w.echoed == 0 || w.echoed < w.Revision || w.Revision == 0 && w.echoed <= w.created {
