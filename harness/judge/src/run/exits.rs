@@ -58,7 +58,9 @@ impl Exit {
             "{} exited after the stop signal with an error that it may have caught: {error}",
             self.exit.node
         );
-        Check::new(UNEXPECTED_EXIT, CheckVerdict::Unknown, reason)
+        Check::new(UNEXPECTED_EXIT, CheckVerdict::Unknown, reason).with_advice(
+            "If the exit is deliberate, let the server end it with code 0, or without a traceback.",
+        )
     }
 
     fn finding(&self) -> Finding {

@@ -187,7 +187,10 @@ pub(super) fn was_logged(lines: &[String], at: usize, code: i32) -> bool {
 pub fn may_be_handled(log: &[String], code: i32) -> bool {
     let Some(&[at, ..]) = super::locate_crash(log).as_deref() else { return false };
     let has_own_code = !PYTHON_UNCAUGHT.contains(&code);
-    let mentions_stop = STOP_WORDS.iter().any(|it| log[at].to_lowercase().contains(it));
+    // An error of the operating system quotes a path, which may have any word.
+    let error = log[at].to_lowercase();
+    let mentions_stop =
+        !error.contains("[errno ") && STOP_WORDS.iter().any(|it| error.contains(it));
 
     let is_open = has_own_code || follows_record(log, at) || mentions_stop;
     ends_traceback(&log[..at]) && is_open && !is_bug(&log[at])

@@ -168,7 +168,9 @@ mod tests {
             assert!(has_crashed(code, log), "{log}");
             assert!(catcher::may_be_handled(&super::super::excerpt(log), code), "{log}");
         }
-        assert!(!catcher::may_be_handled(&super::super::excerpt(PYTHON), 1));
+        for log in [PYTHON, &with("OSError: [Errno 2] No such file: 'shutdown.log'")] {
+            assert!(!catcher::may_be_handled(&super::super::excerpt(log), 1), "{log}");
+        }
         assert!(!has_crashed(3, &chain) && !has_crashed(1, &with("server.Shutdown")));
 
         let go = format!("panic: gap{GO}");

@@ -35,6 +35,11 @@ impl ErrorPage {
         self.0 == "Internal Server Error"
     }
 
+    /// Whether it ends within the message, and so fits every error that begins alike.
+    pub fn lacks_stack(&self) -> bool {
+        !self.0.contains("&nbsp;at ")
+    }
+
     pub fn quotes(&self, report: &[String]) -> bool {
         // A server that quotes a defect in an error of its own has caught it.
         let is_wrapper = report[0].starts_with("Error: ") && report[0].matches("Error").count() > 1;

@@ -104,9 +104,15 @@ impl<'a> Excuses<'a> {
 
     /// The log of Node.js does not show who caught an error, but the reply to its request may.
     fn by_replies(&self, kind: Uncaught, report: &[String]) -> Option<Uncaught> {
+        let own_page = || self.error_pages().iter().find(|it| it.quotes(report));
+        let may_be_of_allowed = |page: &ErrorPage| {
+            page.lacks_stack() && !self.manifest.internal.allow_uncaught.is_empty()
+        };
+
         match kind {
             Uncaught::Error | Uncaught::Process => Some(kind),
-            _ if self.error_pages().iter().any(|it| it.quotes(report)) => Some(Uncaught::Error),
+            _ if own_page().is_some_and(may_be_of_allowed) => Some(Uncaught::Hazard),
+            _ if own_page().is_some() => Some(Uncaught::Error),
             Uncaught::Hazard => Some(kind),
             Uncaught::Logged => {
                 self.error_pages().iter().any(ErrorPage::hides_error).then_some(Uncaught::Hazard)
@@ -196,6 +202,15 @@ mod tests {
             let history = serde_json::json!({ "node": node, "error": reply }).to_string();
             let verdict = |log| check_with_history(Some(log), &history, |_| {}).verdict;
             assert_eq!([direct, awaited].map(verdict), expected, "{reply}");
+        }
+
+        let cut = serde_json::json!({ "node": "n1", "error": page("AssertionError: &#39;k") });
+        for (allowed, expected) in [(vec![], Violation), (vec!["is known".to_owned()], Unknown)] {
+            let allow = |it: &mut Manifest| it.internal.allow_uncaught = allowed;
+            assert_eq!(
+                check_with_history(Some(awaited), &cut.to_string(), allow).verdict,
+                expected
+            );
         }
     }
 
