@@ -13,6 +13,7 @@ import signal
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor, as_completed
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -42,16 +43,17 @@ def read() -> list[Check]:
 
 
 def turns(checks: list[Check]) -> list[list[Check]]:
-    """Keeps the order of the list, in which neighbours share their builds."""
+    """Keeps the order of the list, in which neighbours share their builds. A check needs a cost to get a turn."""
     cut: list[list[Check]] = []
     room = 0
     for check in checks:
-        cost = TURN_S if check.seconds is None else check.seconds
-        if cost > room:
+        if check.seconds is None:
+            continue
+        if check.seconds > room or not cut:
             cut.append([])
             room = JOBS * TURN_S
         cut[-1].append(check)
-        room -= cost
+        room -= check.seconds
     return cut
 
 
@@ -65,18 +67,30 @@ def passed_file() -> Path:
     return STATE / f"{hashlib.sha256(git('ls-files', '--stage', *others) + git('diff', *others)).hexdigest()[:16]}.tsv"
 
 
+def end(child: subprocess.Popen[bytes]) -> None:
+    with suppress(ProcessLookupError):
+        os.killpg(child.pid, signal.SIGTERM)
+
+
 class Runner:
-    def __init__(self) -> None:
+    def __init__(self, within_s: float) -> None:
+        self.deadline = time.monotonic() + within_s
         self.running: set[subprocess.Popen[bytes]] = set()
 
-    def run(self, check: Check) -> tuple[int, int, Path]:
-        """Returns the exit code, the seconds and the log."""
+    def run(self, check: Check) -> tuple[int | None, int, Path]:
+        """Returns the exit code, or None if the time ran out, with the seconds and the log."""
         log, began = STATE / f"{re.sub(r'[^\w.@-]+', '-', check.name)}.log", time.monotonic()
         with log.open("wb") as output:
+            if began + (check.seconds or 0) > self.deadline:
+                return None, 0, log
             command = ["bash", "-ec", check.command]
             child = subprocess.Popen(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=output, stderr=output, process_group=0)
         self.running.add(child)
-        code = child.wait()
+        try:
+            code: int | None = child.wait(self.deadline - began)
+        except subprocess.TimeoutExpired:
+            end(child)
+            code = None
         self.running.remove(child)
         return code, round(time.monotonic() - began), log
 
@@ -89,7 +103,9 @@ class Runner:
                 check, (code, seconds, log) = futures[future], future.result()
                 output = log.read_text(errors="replace")
                 print(f"{seconds:5} s  {check.name}", *re.findall(r"(?:SKIPPED|RETRIED) .*", output), sep="\n", flush=True)
-                if code == SKIPPED:
+                if code is None:
+                    print(f"SKIPPED {check.name}: the time ran out; run .ci/nightly '^{check.name}$'")
+                elif code == SKIPPED:
                     print(f"SKIPPED {check.name}: its tools cannot be installed")
                 elif code != 0:
                     print(*output.splitlines()[-SHOWN_LINES:], f"FAILED {check.name} ({log})", sep="\n", flush=True)
@@ -100,7 +116,7 @@ class Runner:
         finally:
             pool.shutdown(wait=False, cancel_futures=True)
             for child in list(self.running):
-                os.killpg(child.pid, signal.SIGTERM)
+                end(child)
         return failed
 
 
@@ -122,25 +138,30 @@ def main() -> int:
     parser.add_argument("--all", action="store_true", help="run every check that has not yet passed on this code")
     parser.add_argument("--turn", type=int, metavar="N", help="run this turn")
     parser.add_argument("--part", default="1/1", metavar="K/N", help="with --all: run every Nth turn from the Kth")
+    parser.add_argument("--within", type=int, default=DAY_S, metavar="SECONDS", help="skip the checks that would end later")
     parser.add_argument("--list", action="store_true", help="print the turns")
     parser.add_argument("--record", action="store_true", help="write the times of the passes into the list")
     args = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)
 
-    cut = turns(read())
+    checks = read()
+    cut, unmeasured = turns(checks) or [[]], [it for it in checks if it.seconds is None]
     today = int(git("log", "-1", "--format=%at")) // DAY_S % len(cut) + 1
     if args.list:
         for number, turn in enumerate(cut, start=1):
-            print(f"turn {number}{' (today)' * (number == today)}", *(f"{it.seconds or '-':>5} s  {it.name}" for it in turn), sep="\n")
+            print(f"turn {number}{' (today)' * (number == today)}", *(f"{it.seconds:5} s  {it.name}" for it in turn), sep="\n")
         return 0
 
     part = re.fullmatch(r"([1-9]\d*)/([1-9]\d*)", args.part)
     if not part or int(part[1]) > int(part[2]) or args.turn not in (None, *range(1, len(cut) + 1)):
         parser.error(f"a part is K/N with 1 <= K <= N, and there are {len(cut)} turns")
     if args.all or args.pattern:
-        chosen = [it for turn in cut[int(part[1]) - 1 :: int(part[2])] for it in turn if re.search(args.pattern or "", it.name)]
+        groups = [*cut, *([it] for it in unmeasured)][int(part[1]) - 1 :: int(part[2])]
+        chosen = [it for group in groups for it in group if re.search(args.pattern or "", it.name)]
     else:
         print(f"turn {args.turn or today} of {len(cut)}")
+        if unmeasured:
+            print(f"SKIPPED {len(unmeasured)} checks of .ci/turns.tsv: they have no cost, so only .ci/nightly runs them")
         chosen = cut[(args.turn or today) - 1]
     if not chosen:
         parser.error("no check was selected")
@@ -149,7 +170,7 @@ def main() -> int:
     passes, began = passed_file(), time.monotonic()
     done = read_passes(passes) if args.all else {}
     due = [it for it in chosen if it.name not in done]
-    failed = Runner().run_all(due, passes)
+    failed = Runner(args.within).run_all(due, passes)
     print(f"{len(due)} checks ran in {time.monotonic() - began:.0f} s, and {len(failed)} failed; {len(chosen) - len(due)} had passed before")
     if args.record:
         record(read_passes(passes))

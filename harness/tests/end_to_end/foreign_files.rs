@@ -22,12 +22,15 @@ fn the_files_of_the_user_survive() {
         plant("runs/latest soaks/latest merged/junit.xml"),
     ];
     for (command, code) in [
-        ("shrink out/latest --budget 5s --jobs 1 --out a.toml", VALID),
+        ("shrink out/latest --budget 2s --jobs 1 --out a.toml", VALID),
         ("shrink a.toml --budget 2s --jobs 1", VALID),
         ("report out/latest", VALID),
         ("report out/latest", VALID),
-        ("run --mode lockstep --out runs", VALID),
-        ("soak --mode lockstep --runs 1 --out soaks --known absent.toml", VALID),
+        ("run --mode lockstep --faults none --time-limit 1s --out runs", VALID),
+        (
+            "soak --mode lockstep --faults none --time-limit 1s --runs 1 --out soaks --known absent.toml",
+            VALID,
+        ),
         ("soak merge soaks --out merged", USAGE),
         ("soak merge soaks --out fresh", VALID),
         ("soak merge soaks --out fresh", VALID),

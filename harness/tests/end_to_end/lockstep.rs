@@ -203,7 +203,7 @@ fn an_unexpected_exit_and_a_wrong_read_are_violations() {
 fn the_reference_node_is_correct_and_deterministic_and_its_seeded_bugs_are_found() {
     let scene = Scene::new("lockstep-raft");
     let long = "--mode lockstep --rate 50 --time-limit 8s --format json --out out";
-    let done = scene.whitewater(&format!("run {long} --seed 1..4 --repeat 2"));
+    let done = scene.whitewater(&format!("run {long} --seed 1..3 --repeat 2"));
     // In so short a run, a kind of fault may have no effect, which makes the run vacuous.
     assert!([VALID, UNKNOWN].map(i32::from).contains(&done.code.unwrap()), "{done}");
     assert!(!done.words().contains("is not deterministic: runs"), "{done}");

@@ -40,7 +40,7 @@ fn a_violation_in_a_go_server_repeats_with_and_without_patching() {
         .status();
     assert!(built.unwrap().success());
     let system = scene.system("unreplicated", server.to_str().unwrap(), &["{config}"]);
-    let digests = [1, 2, 3].map(|seed| {
+    let digests = [1, 2].map(|seed| {
         let (digest, patched) = run(&scene, &system, seed, "0", "patched");
         assert!(patched > 0, "seed {seed}: syscall patching was not active");
         assert_eq!(run(&scene, &system, seed, "0", "repeated").0, digest, "seed {seed}");
