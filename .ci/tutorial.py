@@ -185,7 +185,7 @@ def follow(page: Path, shell: Shell, verbose: bool) -> Iterator[str]:
 def open_shell(whitewater: Path, folder: Path) -> Shell:
     for file in subprocess.check_output(["git", "ls-files", "-z", *COPIED], cwd=ROOT, text=True).split("\0")[:-1]:
         (folder / file).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(ROOT / file, folder / file)
+        shutil.copy(ROOT / file, folder / file, follow_symlinks=False)
 
     # Nodes start often, so bypass version managers' slow shims for python3.
     path = os.pathsep.join([str(whitewater.parent), str(Path(sys.executable).parent), os.environ["PATH"]])
