@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Runs the checks of .ci/turns.tsv: the day's turn, or all of them.
 
-The list is cut into turns of about ten minutes on two cores. The day of the last commit selects one, so a contributor and CI run
+The list is cut into turns of about eight minutes on two cores. The day of the last commit selects one, so a contributor and CI run
 the same. With --all, a check that has passed on the same code is not repeated, so an interrupted run goes on where it stopped.
 """
 
@@ -22,7 +22,7 @@ LIST = ROOT / ".ci/turns.tsv"
 STATE = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "ci-turns"
 # The costs are measured with this many checks at once.
 JOBS = 2
-TURN_S = 600
+TURN_S = 480
 DAY_S = 86_400
 # The exit code of a script whose tools cannot be installed.
 SKIPPED = 77

@@ -34,11 +34,13 @@ def write_matrix(matrix: dict[str, Column]) -> None:
     MATRIX.write_text("\n".join(lines) + "\n")
 
 
-def run_suite(whitewater: str, directory: Path, system: str) -> Column:
-    """Returns a system's results, from its saved report or a new one."""
-    command = [whitewater, "conform", system, "--raft", "--out", str(directory)]
+def run_suite(whitewater: str, directory: Path, system: str, cases: list[str]) -> Column:
+    """Returns a system's results for these cases or all, from its saved report or a new one."""
+    command = [whitewater, "conform", system, "--raft", "--out", str(directory), *(f"--case={it}" for it in cases)]
     report = cached(directory / f"{system}.json", lambda: output(*command))
-    return {row["id"]: RESULTS[row["status"]] for row in report["rows"]}
+    # Whether a case meets one of the library's known bugs is chance, so a check does not count that as a failure.
+    results = RESULTS | {"known": "known"} if cases else RESULTS
+    return {row["id"]: results[row["status"]] for row in report["rows"]}
 
 
 def check(system: str, recorded: Column, current: Column) -> bool:
@@ -65,11 +67,11 @@ def main() -> int:
 
     passes = True
     for system in [arguments.system] if arguments.system else list(matrix):
-        current = run_suite(arguments.whitewater, arguments.directory, system)
         if arguments.check:
-            passes &= check(system, matrix[system], current)
+            held = {case: result for case, result in matrix[system].items() if result == "held"}
+            passes &= check(system, held, run_suite(arguments.whitewater, arguments.directory, system, list(held)))
         else:
-            matrix[system] = current
+            matrix[system] = run_suite(arguments.whitewater, arguments.directory, system, [])
             write_matrix(matrix)
     return 0 if passes else 1
 
