@@ -12,6 +12,7 @@ import re
 import signal
 import subprocess
 import time
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from contextlib import suppress
 from dataclasses import dataclass
@@ -27,6 +28,11 @@ DAY_S = 86_400
 # The exit code of a script whose tools cannot be installed.
 SKIPPED = 77
 SHOWN_LINES = 60
+# A check hangs if it takes this multiple of its cost, and the time that a first build of its servers may need.
+HANG_FACTOR = 4
+FIRST_BUILD_S = 1200
+HANGS = 124
+VERSIONS = "rustc -V; go version; python3 -V; javac -version; cc --version; node -v"
 
 
 @dataclass(frozen=True)
@@ -62,9 +68,14 @@ def git(*arguments: str) -> bytes:
 
 
 def passed_file() -> Path:
-    """Names the passes of this code. Recording their costs does not change the code."""
-    others = ["--", ".", f":!{LIST.relative_to(ROOT)}"]
-    return STATE / f"{hashlib.sha256(git('ls-files', '--stage', *others) + git('diff', *others)).hexdigest()[:16]}.tsv"
+    """Names the passes of these files and toolchains. Recording the costs changes neither."""
+    digest = hashlib.sha256(subprocess.run(VERSIONS, shell=True, capture_output=True).stdout)
+    digest.update(repr([(it.name, it.command) for it in read()]).encode())
+    for name in git("ls-files", "-z", "--cached", "--others", "--exclude-standard").split(b"\0"):
+        file = ROOT / os.fsdecode(name)
+        if file.is_file() and file != LIST:
+            digest.update(name + hashlib.sha256(file.read_bytes()).digest())
+    return STATE / f"{digest.hexdigest()[:16]}.tsv"
 
 
 def end(child: subprocess.Popen[bytes]) -> None:
@@ -86,44 +97,50 @@ class Runner:
             command = ["bash", "-ec", check.command]
             child = subprocess.Popen(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=output, stderr=output, process_group=0)
         self.running.add(child)
+        limit = DAY_S if check.seconds is None else HANG_FACTOR * check.seconds + FIRST_BUILD_S
         try:
-            code: int | None = child.wait(self.deadline - began)
+            code: int | None = child.wait(min(limit, self.deadline - began))
         except subprocess.TimeoutExpired:
             end(child)
-            code = None
+            code = HANGS if began + limit < self.deadline else None
         self.running.remove(child)
         return code, round(time.monotonic() - began), log
 
-    def run_all(self, checks: list[Check], passes: Path) -> list[str]:
-        """Returns the names of those that failed."""
-        failed, pool = [], ThreadPoolExecutor(JOBS)
+    def run_all(self, checks: list[Check], passes: Path) -> Counter[str]:
+        """Counts the outcomes. The last one of each check stands."""
+        outcomes, pool = Counter[str](), ThreadPoolExecutor(JOBS)
         try:
             futures = {pool.submit(self.run, it): it for it in checks}
             for future in as_completed(futures):
                 check, (code, seconds, log) = futures[future], future.result()
                 output = log.read_text(errors="replace")
-                print(f"{seconds:5} s  {check.name}", *re.findall(r"(?:SKIPPED|RETRIED) .*", output), sep="\n", flush=True)
+                notes = dict.fromkeys(re.findall(r"(?:SKIPPED|RETRIED) .*", output))
+                print(f"{seconds:5} s  {check.name}", *notes, sep="\n", flush=True)
                 if code is None:
                     print(f"SKIPPED {check.name}: the time ran out; run .ci/nightly '^{check.name}$'")
                 elif code == SKIPPED:
                     print(f"SKIPPED {check.name}: its tools cannot be installed")
                 elif code != 0:
                     print(*output.splitlines()[-SHOWN_LINES:], f"FAILED {check.name} ({log})", sep="\n", flush=True)
-                    failed.append(check.name)
-                else:
-                    with passes.open("a") as file:
-                        print(check.name, seconds, sep="\t", file=file)
+
+                is_partial = any(it.startswith("SKIPPED") for it in notes)
+                outcome = "skipped" if code in (None, SKIPPED) else "failed" if code else "partly skipped" if is_partial else "passed"
+                outcomes[outcome] += 1
+                with passes.open("a") as file:
+                    print(check.name, seconds, outcome, sep="\t", file=file)
         finally:
             pool.shutdown(wait=False, cancel_futures=True)
             for child in list(self.running):
                 end(child)
-        return failed
+        return outcomes
 
 
-def read_passes(passes: Path) -> dict[str, str]:
+def read_times(passes: Path, *outcomes: str) -> dict[str, str]:
+    """The seconds of each check whose last outcome is one of these."""
     lines = passes.read_text().splitlines(keepends=True) if passes.exists() else []
     # A kill or a full disk may have cut the last line short.
-    return {found[1]: found[2] for line in lines if (found := re.fullmatch(r"([^\t]+)\t(\d+)\n", line))}
+    last = {found[1]: found for line in lines if (found := re.fullmatch(r"([^\t]+)\t(\d+)\t([a-z ]+)\n", line))}
+    return {name: found[2] for name, found in last.items() if found[3] in outcomes}
 
 
 def record(costs: dict[str, str]) -> None:
@@ -142,11 +159,13 @@ def main() -> int:
     parser.add_argument("--list", action="store_true", help="print the turns")
     parser.add_argument("--record", action="store_true", help="write the times of the passes into the list")
     args = parser.parse_args()
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    for number in signal.SIGTERM, signal.SIGHUP:
+        signal.signal(number, signal.default_int_handler)
 
     checks = read()
     cut, unmeasured = turns(checks) or [[]], [it for it in checks if it.seconds is None]
-    today = int(git("log", "-1", "--format=%at")) // DAY_S % len(cut) + 1
+    cycle, index = divmod(int(git("log", "-1", "--format=%at")) // DAY_S, len(cut))
+    today = index + 1
     if args.list:
         for number, turn in enumerate(cut, start=1):
             print(f"turn {number}{' (today)' * (number == today)}", *(f"{it.seconds:5} s  {it.name}" for it in turn), sep="\n")
@@ -155,6 +174,8 @@ def main() -> int:
     part = re.fullmatch(r"([1-9]\d*)/([1-9]\d*)", args.part)
     if not part or int(part[1]) > int(part[2]) or args.turn not in (None, *range(1, len(cut) + 1)):
         parser.error(f"a part is K/N with 1 <= K <= N, and there are {len(cut)} turns")
+    if args.turn and (args.all or args.pattern):
+        parser.error("--turn goes with neither --all nor a pattern")
     if args.all or args.pattern:
         groups = [*cut, *([it] for it in unmeasured)][int(part[1]) - 1 :: int(part[2])]
         chosen = [it for group in groups for it in group if re.search(args.pattern or "", it.name)]
@@ -162,19 +183,21 @@ def main() -> int:
         print(f"turn {args.turn or today} of {len(cut)}")
         if unmeasured:
             print(f"SKIPPED {len(unmeasured)} checks of .ci/turns.tsv: they have no cost, so only .ci/nightly runs them")
-        chosen = cut[(args.turn or today) - 1]
+        # A slow machine skips the end of a turn, so every other cycle begins there.
+        chosen = cut[(args.turn or today) - 1][:: -1 if cycle % 2 else 1]
     if not chosen:
         parser.error("no check was selected")
 
     STATE.mkdir(parents=True, exist_ok=True)
     passes, began = passed_file(), time.monotonic()
-    done = read_passes(passes) if args.all else {}
+    done = read_times(passes, "passed") if args.all else {}
     due = [it for it in chosen if it.name not in done]
-    failed = Runner(args.within).run_all(due, passes)
-    print(f"{len(due)} checks ran in {time.monotonic() - began:.0f} s, and {len(failed)} failed; {len(chosen) - len(due)} had passed before")
+    outcomes = Runner(args.within).run_all(due, passes)
+    outcomes["had passed before"] = len(chosen) - len(due)
+    print(f"in {time.monotonic() - began:.0f} s:", ", ".join(f"{count} {name}" for name, count in outcomes.items() if count))
     if args.record:
-        record(read_passes(passes))
-    return int(bool(failed))
+        record(read_times(passes, "passed", "partly skipped"))
+    return int(outcomes["failed"] > 0)
 
 
 if __name__ == "__main__":

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Lists the bugs, pages and examples that no check runs, and the counts of bugs that the manual gets wrong."""
+"""Lists the bugs, pages, examples, kits, systems and steps that no check runs, and the counts of bugs that the manual gets wrong."""
 
 import re
 import subprocess
@@ -29,7 +29,15 @@ def unlisted() -> Iterator[str]:
     needed = {f"bugs {tomllib.loads((ROOT / file).read_text())['system']}" for _, _, file, *_ in bugs()}
     pages = (it for it in tracked("README.md", "docs/*.md") if ROOT / it != tutorial.TUTORIAL)
     needed |= {f"page {it}" for it in pages if tutorial.runnable(ROOT / it)}
-    for name in sorted(needed - {it.name for it in turns.read()}):
+    needed |= {f"kit {Path(it).parent.name.removesuffix('-go')}" for it in tracked("node/kits/*/system.toml")}
+    needed |= {f"step {it}" for it in re.findall(r"(?m)^(\w+) +in-turn ", (ROOT / ".ci/run").read_text()) if it != "kits"}
+    suites = re.findall(r"(?m)^case\t(.*)", (ROOT / "results/bugs/raft-suite.tsv").read_text())[0]
+    needed |= {f"suite {it}" for it in suites.split("\t")}
+    needed |= {f"system {Path(it).parent.name}" for it in tracked("node/adapters/*/system.toml")}
+
+    checks = turns.read()
+    yield from (f"`{it.name}` has no cost: run .ci/nightly '^{it.name}$' --record" for it in checks if it.seconds is None)
+    for name in sorted(needed - {re.sub("^(adapter|product) ", "system ", it.name) for it in checks}):
         yield f".ci/turns.tsv lacks `{name}`"
 
 

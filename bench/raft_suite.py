@@ -12,8 +12,11 @@ from measure import cached, output
 MATRIX = Path(__file__).resolve().parent.parent / "results/bugs/raft-suite.tsv"
 RESULTS = {"pass": "held", "fail": "failed", "known": "failed", "not-offered": "skipped", "not-reached": "inconclusive"}
 NOT_RUN = "not-run"
-# Chance can leave a few cases inconclusive. If many are, the suite has stopped testing.
-HELD_SHARE_MIN = 0.8
+# Each library has open bugs, which a case meets by chance, and chance leaves others inconclusive. If many cases no longer hold,
+# the suite has stopped testing, or accuses correct code.
+HELD_SHARE_MIN = 0.6
+# No case may fail on this one.
+CORRECT = "raft"
 
 # The results of one system, by case.
 Column = dict[str, str]
@@ -38,9 +41,7 @@ def run_suite(whitewater: str, directory: Path, system: str, cases: list[str]) -
     """Returns a system's results for these cases or all, from its saved report or a new one."""
     command = [whitewater, "conform", system, "--raft", "--out", str(directory), *(f"--case={it}" for it in cases)]
     report = cached(directory / f"{system}.json", lambda: output(*command))
-    # Whether a case meets one of the library's known bugs is chance, so a check does not count that as a failure.
-    results = RESULTS | {"known": "known"} if cases else RESULTS
-    return {row["id"]: results[row["status"]] for row in report["rows"]}
+    return {row["id"]: RESULTS[row["status"]] for row in report["rows"]}
 
 
 def check(system: str, recorded: Column, current: Column) -> bool:
@@ -53,7 +54,7 @@ def check(system: str, recorded: Column, current: Column) -> bool:
     results = [current.get(case) for case, before in recorded.items() if before == "held"]
     held, failed = results.count("held"), results.count("failed")
     print(f"{system}: of {len(results)} cases that held, {held} still hold and {failed} fail", flush=True)
-    return failed == 0 and held >= max(1, HELD_SHARE_MIN * len(results))
+    return (failed == 0 or system != CORRECT) and held >= max(1, HELD_SHARE_MIN * len(results))
 
 
 def main() -> int:
@@ -62,7 +63,7 @@ def main() -> int:
     parser.add_argument("whitewater", help="the program")
     parser.add_argument("directory", type=Path, help="for runs and reports; an existing SYSTEM.json is reused")
     parser.add_argument("system", nargs="?", choices=list(matrix), help="only this system")
-    parser.add_argument("--check", action="store_true", help="keep the file, and fail if a case that held now fails, or many no longer hold")
+    parser.add_argument("--check", action="store_true", help="keep the file, and fail if many cases no longer hold, or the built-in Raft fails one")
     arguments = parser.parse_args()
 
     passes = True

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use results::exit_code::UNKNOWN;
+
 use crate::own_networks::allows_with;
 use crate::scene::{Scene, report_skip};
 
@@ -45,7 +47,21 @@ fn failures(scene: &Scene, mode: &str, more: &str, defect: &str, flags: &str) ->
     let report = outcome.json();
     let failed = report["rows"].as_array().unwrap().iter().filter(|row| row["status"] == "fail");
     let failed: Vec<String> = failed.map(|row| row["id"].as_str().unwrap().to_owned()).collect();
-    outcome.expect(u8::from(!failed.is_empty()));
+
+    // These rows test a product's workload, and no rule of its node.
+    let mut rows = report["rows"].as_array().unwrap().iter();
+    let is_open = rows.any(|row| {
+        ["erase", "roll-back", "stay-down"].iter().any(|it| row["id"] == *it)
+            && row["status"] != "pass"
+            && row["status"] != "not-offered"
+    });
+    outcome.expect(if !failed.is_empty() {
+        1
+    } else if is_open {
+        UNKNOWN
+    } else {
+        0
+    });
     let junit = std::fs::read_to_string(scene.path("junit.xml")).unwrap();
     assert_eq!(junit.matches("<failure").count(), failed.len());
     failed

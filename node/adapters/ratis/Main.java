@@ -140,6 +140,8 @@ public final class Main {
 
     /** A leader that has stepped down gives the same exception as one that never appended the request. */
     private static Map<?, ?> failure(RaftClientReply reply) {
-        return Reply.error(Reply.CRASH, "" + reply.getException());
+        // A new leader refuses requests before it appends them, until it has committed an entry of its term.
+        var isRefused = reply.getLeaderNotReadyException() != null;
+        return Reply.error(isRefused ? Reply.UNAVAILABLE : Reply.CRASH, "" + reply.getException());
     }
 }

@@ -5,10 +5,12 @@
 //! which make the scheduler compensate with a spare carrier. A stalled thread makes the same calls,
 //! through JNI, which ignores the encapsulation of modules. They do nothing on a platform thread.
 
-use nix::unistd::Pid;
-
-use crate::arch::registers::{Registers, SyscallAbi as _};
-use crate::tracee;
+#[cfg(target_arch = "x86_64")]
+use {
+    crate::arch::registers::{Registers, SyscallAbi as _},
+    crate::tracee,
+    nix::unistd::Pid,
+};
 
 const BLOCKER: &str = "jdk/internal/misc/Blocker";
 
@@ -80,6 +82,7 @@ pub(super) fn routine() -> Vec<u8> {
 
 /// Returns the registers that make a thread at a site call the routine at this address, and return to
 /// the site. The result of `begin` stays in `rax` until it is the argument of `end`.
+#[cfg(target_arch = "x86_64")]
 pub(crate) fn call(thread: Pid, r: Registers, routine: u64, is_stalled: bool) -> Option<Registers> {
     let (rsp, rsi) = (r.sp() - 8, if is_stalled { BEGIN } else { END });
     let is_pushed = tracee::write(thread, rsp, &r.ip().to_le_bytes());

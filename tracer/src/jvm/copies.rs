@@ -10,12 +10,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use zip::ZipArchive;
 
+#[cfg(target_arch = "x86_64")]
 pub(crate) use super::archive::COPIES;
 use super::archive::Rewriting;
 use super::class_file::Class;
 use super::class_path::{self, Files};
 use super::origin::Selection;
-use crate::fs::inodes::Timestamp;
 
 /// A part of each key. A change of the copies' bytes moves the schedules of stored runs,
 /// because a pack has only the originals. Raise this and the harness's `SCHEDULE` with it.
@@ -25,7 +25,7 @@ const FORMAT: &str = "3";
 const COPY: &str = "copy";
 const NOTE: &str = "unchanged";
 /// The mtime of every copy in the cache. Programs see it, except on a class file.
-pub(crate) const COPY_TIME: Timestamp = (1, 0);
+pub(crate) const COPY_TIME: (i64, u32) = (1, 0);
 /// A copy that no run has used for this long is deleted.
 const UNUSED_MAX: Duration = Duration::from_hours(7 * 24);
 

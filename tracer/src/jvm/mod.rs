@@ -31,6 +31,7 @@ pub use class_path::{is_jar, jars_below, with_dependencies};
 pub use heap_dump::lock_owners;
 pub use helper::misses_helper;
 pub use library::{Position, Probe};
+#[cfg(target_arch = "x86_64")]
 pub(crate) use origin::is_common_jni;
 pub use origin::{Selection, is_of_jdk, is_own_class, site_name};
 pub use thread_dump::{FileDump, blocked_threads};
