@@ -45,6 +45,7 @@ pub trait Payload: Sized {
     }
 }
 
+#[cfg(target_arch = "x86_64")]
 impl Payload for tracer::Datagram {}
 
 impl<T: Payload> Payload for Rc<T> {
