@@ -32,7 +32,8 @@ def unlisted() -> Iterator[str]:
     needed |= {f"kit {Path(it).parent.name.removesuffix('-go')}" for it in tracked("node/kits/*/system.toml")}
     needed |= {f"step {it}" for it in re.findall(r"(?m)^(\w+) +in-turn ", (ROOT / ".ci/run").read_text()) if it != "kits"}
     suites = re.findall(r"(?m)^case\t(.*)", (ROOT / "results/bugs/raft-suite.tsv").read_text())[0]
-    needed |= {f"suite {it}" for it in suites.split("\t")}
+    # Ratis takes minutes for each case, and docs/evidence/bugs.md says that its results are not checked.
+    needed |= {f"suite {it}" for it in suites.split("\t") if it != "ratis"}
     needed |= {f"system {Path(it).parent.name}" for it in tracked("node/adapters/*/system.toml")}
 
     checks = turns.read()
