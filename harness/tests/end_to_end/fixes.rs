@@ -103,6 +103,13 @@ fn a_shrunk_test_tells_a_rebuild_from_a_fix() {
     scene.file("tests/a.toml", text.replace("must-stay-fixed", "must-fail"));
     test("-DBANNER", "", VALID, "fails as expected");
     test("-DFIXED", "", UNKNOWN, "any more");
+
+    // Another failure does not end the search for its own.
+    build(&scene, "-DFIXED -DTWO");
+    let rows = scene.whitewater("run --regressions tests --format json").expect(VIOLATION).json();
+    let counts = rows[0]["other_failures"].as_object().unwrap().values();
+    assert!(counts.filter_map(|it| it.as_u64()).max() > Some(6), "{rows}");
+
     scene.file("tests/a.toml", text.split("[expect.evidence]").next().unwrap());
     test("-DFIXED", "", VALID, "another version of whitewater");
 }

@@ -101,14 +101,17 @@ impl Series<'_> {
 
     /// A seeded bug is meant to break the system, in whatever way.
     fn tolerates_others(&self) -> bool {
-        let scenario = &self.case.scenario;
-        !scenario.bug.is_empty() && scenario.mark != Some(Mark::MustStayFixed)
+        !self.case.scenario.bug.is_empty() && self.must_fail()
     }
 
-    /// Whether no run has decided the test yet.
+    fn must_fail(&self) -> bool {
+        self.case.scenario.mark != Some(Mark::MustStayFixed)
+    }
+
+    /// Whether no run has decided the test yet. Another failure does not say whether a bug that must
+    /// occur still does.
     fn is_open(&self, results: &VariationResults) -> bool {
-        results.first_recurrence.is_none()
-            && (results.unexpected.is_empty() || self.tolerates_others())
+        results.first_recurrence.is_none() && (results.unexpected.is_empty() || self.must_fail())
     }
 
     /// Runs a scenario as it is, until it fails. Returns its first run.
@@ -190,8 +193,7 @@ impl Series<'_> {
         before: Option<Measurement>,
         results: VariationResults,
     ) -> VariationResults {
-        let must_fail = self.case.scenario.mark != Some(Mark::MustStayFixed);
-        let factor = if must_fail && before.is_some() { MUST_FAIL_FACTOR } else { 1 };
+        let factor = if self.must_fail() && before.is_some() { MUST_FAIL_FACTOR } else { 1 };
         let attempts = match before {
             Some(_) => {
                 needed(before).map_or(SEEDS_WITHOUT_HOPE, |it| it * factor * ATTEMPTS_PER_RUN)
