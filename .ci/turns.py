@@ -159,8 +159,8 @@ def main() -> int:
     parser.add_argument("--list", action="store_true", help="print the turns")
     parser.add_argument("--record", action="store_true", help="write the times of the passes into the list")
     args = parser.parse_args()
-    for number in signal.SIGTERM, signal.SIGHUP:
-        signal.signal(number, signal.default_int_handler)
+    for interrupt in signal.SIGTERM, signal.SIGHUP:
+        signal.signal(interrupt, signal.default_int_handler)
 
     checks = read()
     cut, unmeasured = turns(checks) or [[]], [it for it in checks if it.seconds is None]
