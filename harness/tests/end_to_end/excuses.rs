@@ -57,7 +57,7 @@ fn an_accepted_refusal_does_not_explain_a_node_that_answers_nothing() {
 
     let soak = |traits: &str, flags: &str| {
         scene.whitewater(&format!(
-            "{SOAK} {REGISTER} --recovery-limit 20s --option trait={traits} {flags}"
+            "{SOAK} {REGISTER} --recovery-limit 5s --option trait={traits} {flags}"
         ))
     };
     soak("n1=refuses-writes", "").expect(VIOLATION);

@@ -9,7 +9,7 @@ use crate::scene::{Outcome, Scene, read_json};
 /// A crash, a hang, a lag, a refusal and a lost write.
 const FLAWS: [&str; 5] = ["crash", "deadlock", "never-applies", "refuses-writes", "loses-writes"];
 const SOAK: &str = "soak --mode lockstep --faults none --seed 1 --rate 40 --min-ok 10 \
-    --op-timeout 1s --recovery-limit 20s --runs 1 --jobs 1 --fresh --shrink 0s --pack none --out night";
+    --op-timeout 1s --recovery-limit 5s --runs 1 --jobs 1 --fresh --shrink 0s --pack none --out night";
 
 /// Writes a system file whose nodes have these traits, such as `n2=crash,n3=deadlock`.
 fn system(scene: &Scene, name: &str, workload: &str, traits: &str) -> String {
