@@ -58,6 +58,16 @@ impl Process {
     pub(super) fn listening_sockets(&self) -> Vec<u64> {
         const TCP_LISTEN: &str = "0A";
 
+        let descriptors = fs::read_dir(format!("/proc/{}/fd", self.pid)).into_iter().flatten();
+        let mut sockets = Vec::from_iter(descriptors.flatten().filter_map(|it| {
+            let target = fs::read_link(it.path()).ok()?;
+            target.to_str()?.strip_circumfix("socket:[", ']')?.parse::<u64>().ok()
+        }));
+        // To list a table, the kernel walks the hash buckets of all connections.
+        if sockets.is_empty() {
+            return sockets;
+        }
+
         let table = |name| fs::read_to_string(format!("/proc/{}/net/{name}", self.pid));
         let tables = String::from_iter(["tcp", "tcp6"].into_iter().flat_map(table));
         let listening = Vec::from_iter(tables.lines().filter_map(|line| {
@@ -65,13 +75,8 @@ impl Process {
             let (state, inode) = (fields.nth(3)?, fields.nth(5)?);
             inode.parse::<u64>().ok().filter(|_| state == TCP_LISTEN)
         }));
-
-        let descriptors = fs::read_dir(format!("/proc/{}/fd", self.pid)).into_iter().flatten();
-        let inodes = descriptors.flatten().filter_map(|it| {
-            let target = fs::read_link(it.path()).ok()?;
-            target.to_str()?.strip_circumfix("socket:[", ']')?.parse().ok()
-        });
-        inodes.filter(|it| listening.contains(it)).collect()
+        sockets.retain(|it| listening.contains(it));
+        sockets
     }
 
     /// A variable from `/proc/<pid>/environ`. `None` if it is unset, or the file is unreadable.
