@@ -193,7 +193,8 @@ fn the_first_waiter_of_a_stripped_go_program_is_named() {
 #[ignore = "second tier"]
 fn time_passes_beside_a_goroutine_that_allocates_while_it_polls() {
     let Some(scene) = scene("allocating", "go build -o shelf allocating.go") else { return };
-    run(&scene, &format!("{REGISTER} --nodes 1 --wall-limit 5m"), "none", VALID);
+    let flags = REGISTER.replace("6s", "2s");
+    run(&scene, &format!("{flags} --nodes 1 --wall-limit 5m"), "none", VALID);
 }
 
 #[test]

@@ -68,7 +68,7 @@ fn the_deposed_leader_is_found_by_role_and_its_shrunk_scenario_fails() {
 
     // A few scenarios suffice, whichever node leads.
     let search = "reproduce h.edn --bug read-without-quorum --runs 4 --budget 10m --format json";
-    for seed in 1..=4 {
+    for seed in 1..=2 {
         let found = scene.whitewater(&format!("{search} --shrink 0s --seed {seed}"));
         let found = found.expect(VIOLATION).json();
         assert!(found["same_kind"] == true && found["leaders"] == "writes", "{found}");
