@@ -15,7 +15,8 @@ fn main() -> io::Result<()> {
 /// The reflog of the checkout's `HEAD`. Only `main.rs` includes it: if this script watched it, each
 /// commit would rebuild the library.
 fn reflog() -> Option<PathBuf> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent()?;
+    let package = std::env::var_os("CARGO_MANIFEST_DIR")?;
+    let root = Path::new(&package).parent()?;
     let dot_git = root.join(".git");
     let git_dir = match fs::read_to_string(&dot_git) {
         Ok(link) => root.join(link.strip_prefix("gitdir: ")?.trim_end()),

@@ -12,7 +12,9 @@ const OUTPUTS: [&str; 4] = ["__pycache__", "build", "results", "target"];
 
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=build.rs");
-    let node = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../node");
+    // Cargo may reuse this script for a checkout in another place, so the path is not compiled in.
+    let package = env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets CARGO_MANIFEST_DIR");
+    let node = Path::new(&package).join("../../node");
     let mut code = String::from("macro_rules! files_in {\n");
     let mut folders = vec!["bft".to_owned(), "lab".to_owned()];
     for parent in ["adapters", "kits"] {
