@@ -3,6 +3,9 @@
 //! These are heuristics. Reports must hide a password, but stay readable: `primary_key` names no
 //! secret, and neither `true` nor a path is one.
 
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
 use super::mask::BYTES_MIN;
 
 const NAME_PARTS: [&str; 4] = ["passw", "passphrase", "secret", "credential"];
@@ -74,10 +77,18 @@ pub fn needs_name(name: &str, value: &str, system: &str) -> bool {
 /// Whether whitewater itself uses a word, such as `client` or `postgres`. Masking it everywhere
 /// would damage its own text, and give the word away. All that text is in its executable.
 fn is_own_word(value: &str) -> bool {
-    let is_word = value.len() < TOKEN_BYTES_MIN && value.bytes().all(|it| it.is_ascii_alphabetic());
-    let has_word =
-        |text: Vec<u8>| memchr::memmem::find(&text, value.to_lowercase().as_bytes()).is_some();
-    is_word && std::fs::read("/proc/self/exe").is_ok_and(has_word)
+    /// The executable is large, and each run asks again.
+    static KNOWN: Mutex<BTreeMap<String, bool>> = Mutex::new(BTreeMap::new());
+
+    if value.len() >= TOKEN_BYTES_MIN || !value.bytes().all(|it| it.is_ascii_alphabetic()) {
+        return false;
+    }
+
+    let mut known = KNOWN.lock().unwrap_or_else(PoisonError::into_inner);
+    *known.entry(value.to_lowercase()).or_insert_with_key(|word| {
+        let has_word = |text: Vec<u8>| memchr::memmem::find(&text, word.as_bytes()).is_some();
+        std::fs::read("/proc/self/exe").is_ok_and(has_word)
+    })
 }
 
 /// Whether a value looks generated, unlike a name, a list, an address or an image.

@@ -11,7 +11,6 @@ use std::time::SystemTime;
 use cluster::programs::OwnWorkload;
 use cluster::secrets::Secrets;
 use cluster::system;
-use results::manifest::file_digest;
 use results::scenario::Overrides;
 
 use super::Prepared;
@@ -40,7 +39,7 @@ impl Prepared {
     pub fn system_version(&self) -> String {
         let secrets = self.secrets();
         let digest_of =
-            |path: PathBuf| digest_without(&secrets, &path).or_else(|| file_digest(&path).ok());
+            |path: PathBuf| digest_without(&secrets, &path).or_else(|| inputs::digest(&path));
         let digests = self.system_files().into_iter().filter_map(digest_of);
         let digests = digests.chain(self.tree_digests().values().cloned());
         let digests: Vec<String> =

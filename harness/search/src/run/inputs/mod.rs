@@ -3,6 +3,7 @@
 //! The copies, such as the system file and its scripts, are stored in the run directory, so that a
 //! replay does not need the originals. The digests tell it whether a program has changed.
 
+mod digests;
 pub mod listing;
 mod references;
 pub mod trees;
@@ -12,16 +13,15 @@ use std::fs;
 use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
 use cluster::manifest::suggests_secret;
 
+pub use digests::digest;
 pub use references::normalized;
 
 pub use cluster::manifest::{Bundle, Input, Inputs};
 use results::RunDir;
-use results::manifest::file_digest;
 
 /// The size limits for one copied file, and for all copied files of a run.
 pub const FILE_BYTES_MAX: u64 = 256 << 10;
@@ -170,26 +170,6 @@ impl Snapshot {
 pub fn create(path: &Path, mode: u32, bytes: &[u8]) -> io::Result<()> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
     fs::File::options().write(true).create_new(true).mode(mode).open(path)?.write_all(bytes)
-}
-
-/// The digest of a regular file. Devices, FIFOs and procfs files are not read, because they may
-/// never reach EOF.
-pub fn digest(path: &Path) -> Option<String> {
-    /// The digests of large files, by device, inode, size and ctime. The runs of a search share them.
-    static KNOWN: Mutex<BTreeMap<[u64; 5], Option<String>>> = Mutex::new(BTreeMap::new());
-
-    let file = path.metadata().ok().filter(fs::Metadata::is_file)?;
-    let key = [file.dev(), file.ino(), file.len(), file.ctime() as u64, file.ctime_nsec() as u64];
-    match file.len() {
-        0 => Some(blake3::hash(&[]).to_hex().to_string()),
-        1..=FILE_BYTES_MAX => file_digest(path).ok(),
-        _ => KNOWN
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .entry(key)
-            .or_insert_with(|| file_digest(path).ok())
-            .clone(),
-    }
 }
 
 pub(super) fn stamp(path: &Path) -> Option<(u64, SystemTime)> {
