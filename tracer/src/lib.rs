@@ -60,6 +60,7 @@ pub mod limits;
 mod namespaces;
 #[doc(hidden)]
 pub mod origin;
+mod sections;
 mod site_watch;
 mod skew;
 mod time;

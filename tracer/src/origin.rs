@@ -10,8 +10,11 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
 use memchr::memmem;
-use object::read::elf::{ElfFile64, Sym as _};
-use object::{LittleEndian, Object as _, ObjectSection as _, ReadCache, ReadRef};
+use object::elf::{SHT_DYNSYM, SHT_SYMTAB};
+use object::read::elf::Sym as _;
+use object::{LittleEndian, ReadCache};
+
+use crate::sections::Sections;
 
 const VIRTUAL_MACHINE_LIBRARIES: &str =
     "libjvm libjli libcoreclr libclrjit libhostfxr libhostpolicy libSystem libluajit";
@@ -86,8 +89,9 @@ impl Runtime {
             return *runtime;
         }
 
-        let cache = ReadCache::new(File::open(path).ok()?);
-        let runtime = ElfFile64::parse(&cache).ok().map(|elf| Runtime::of_elf(&elf));
+        let file = File::open(path).ok()?;
+        let cache = ReadCache::new(&file);
+        let runtime = Sections::parse(&cache).map(|elf| Runtime::of_elf(&elf));
         let mut known = known();
         if known.len() >= KNOWN_FILES_MAX {
             known.clear();
@@ -96,11 +100,10 @@ impl Runtime {
         runtime
     }
 
-    pub(crate) fn of_elf<'a>(elf: &ElfFile64<'a, LittleEndian, impl ReadRef<'a>>) -> Runtime {
+    pub(crate) fn of_elf(elf: &Sections<'_>) -> Runtime {
         let strings = STRING_SECTIONS.map(|name| {
-            let section = elf.section_by_name(name);
-            let small = section.filter(|it| it.size() <= STRINGS_BYTES_MAX);
-            small.and_then(|it| it.data().ok()).unwrap_or_default()
+            let small = elf.size(name).filter(|it| *it <= STRINGS_BYTES_MAX);
+            small.and_then(|_| elf.bytes(name)).unwrap_or_default()
         });
         let has =
             |text: &&str| strings.iter().any(|it| memmem::find(it, text.as_bytes()).is_some());
@@ -133,15 +136,14 @@ enum Binding {
 }
 
 /// Looks a name up among the dynamic symbols, or among all symbols of a static executable.
-fn binding<'a>(elf: &ElfFile64<'a, LittleEndian, impl ReadRef<'a>>, name: &str) -> Option<Binding> {
+fn binding(elf: &Sections<'_>, name: &str) -> Option<Binding> {
     // The first symbol of each table is null.
-    let (symbols, names) = match elf.elf_dynamic_symbol_table() {
+    let (symbols, names) = match elf.symbols(SHT_DYNSYM)? {
         dynamic if dynamic.len() > 1 => (dynamic, ".dynstr"),
-        _ => (elf.elf_symbol_table(), ".strtab"),
+        _ => (elf.symbols(SHT_SYMTAB)?, ".strtab"),
     };
 
-    // Reading the name of each symbol would cost a syscall.
-    let (names, name) = (elf.section_by_name(names)?.data().ok()?, format!("{name}\0"));
+    let (names, name) = (elf.bytes(names)?, format!("{name}\0"));
     let symbol = memmem::find_iter(names, &name)
         .find_map(|at| symbols.iter().find(|it| it.st_name(LittleEndian) as usize == at))?;
     Some(if symbol.is_undefined(LittleEndian) { Binding::Imported } else { Binding::Defined })

@@ -175,7 +175,7 @@ pub enum NoSites {
 type Elf<'a> = ElfFile64<'a, LittleEndian, &'a ReadCache<&'a File>>;
 
 fn is_go(elf: &Elf<'_>) -> bool {
-    [".go.buildinfo", ".gopclntab"].iter().any(|it| elf.section_by_name(it).is_some())
+    crate::sections::Sections::parse(elf.data()).is_some_and(|it| it.are_of_go())
 }
 
 /// The dynamic relocations.

@@ -27,6 +27,7 @@ const MODRM_MIN: u8 = 0xf0;
 /// Decoding starts this far before a candidate, at each of [`STARTS`] offsets.
 const LOOKBEHIND: usize = 128;
 const STARTS: usize = 15;
+const CHUNK_BYTES: usize = 256 << 10;
 /// BoringSSL's and AWS-LC's message when the hash of their own code is wrong.
 const SELF_TEST: &[u8] = b"FIPS integrity test";
 /// CF, PF, AF, ZF, SF and OF. CF alone means success.
@@ -45,14 +46,37 @@ pub(crate) fn sites_in(file: &File) -> io::Result<Arc<Sites>> {
     static CACHE: FileCache<Sites> = FileCache::new();
     CACHE.get(file, |file| {
         let mut offsets = Vec::new();
-        for (start, length) in code_ranges(file).unwrap_or_default() {
-            let code = read(file, start, length)?;
-            offsets.extend(find_in(&code).map(|at| start + at as u64 + 1));
+        for range in code_ranges(file).unwrap_or_default() {
+            let opcodes = search(file, range, CHUNK_BYTES, |code| find_in(code).collect())?;
+            offsets.extend(opcodes.iter().map(|at| at + 1));
         }
-        let verifies_itself =
-            !offsets.is_empty() && memmem::find(&read(file, 0, u64::MAX)?, SELF_TEST).is_some();
+
+        let self_tests = |bytes: &[u8]| memmem::find_iter(bytes, SELF_TEST).collect();
+        let verifies_itself = !offsets.is_empty()
+            && !search(file, (0, u64::MAX), CHUNK_BYTES, self_tests)?.is_empty();
         Ok(Sites { offsets, verifies_itself })
     })
+}
+
+/// The file offsets of what `find` finds in a range. It may look [`LOOKBEHIND`] bytes to each side.
+/// Reading a large program at once would mostly cost page faults.
+fn search(
+    file: &File,
+    (start, length): (u64, u64),
+    chunk_bytes: usize,
+    find: impl Fn(&[u8]) -> Vec<usize>,
+) -> io::Result<Vec<u64>> {
+    let end = start.saturating_add(length).min(file.metadata()?.len());
+    let (margin, mut offsets) = (LOOKBEHIND as u64, Vec::new());
+    for first in (start..end).step_by(chunk_bytes) {
+        let chunk = first..first + chunk_bytes as u64;
+        let from = first.saturating_sub(margin).max(start);
+        let bytes = read(file, from, end.min(chunk.end + margin) - from)?;
+
+        let found = find(&bytes).into_iter().map(|at| from + at as u64);
+        offsets.extend(found.filter(|at| chunk.contains(at)));
+    }
+    Ok(offsets)
 }
 
 /// Reads no further than the end of the file, so that a corrupt header cannot cause a huge
@@ -168,6 +192,26 @@ mod tests {
         code.extend([0x0f, 0xc7, 0x08, 0x0f, 0xc7, 0xf8]);
         assert_eq!(find_in(&code).collect::<Vec<_>>(), [206, 212]);
         assert_eq!(find_in(&code[190..]).collect::<Vec<_>>(), [16, 22]);
+    }
+
+    #[test]
+    fn chunks_of_any_size_give_the_same_offsets() {
+        const START: usize = 7;
+        let instructions: [&[u8]; 3] =
+            [&[0x90], &[0x49, 0x0f, 0xc7, 0xf1], &[0xb8, 0x0f, 0xc7, 0xf0, 0x00]];
+        let mut random = Random::new(1);
+        let draws = (0..400).map(|_| instructions[random.next() as usize % instructions.len()]);
+        let code = Vec::from_iter(draws.flatten().copied());
+        let whole = Vec::from_iter(find_in(&code).map(|at| (START + at) as u64));
+        assert!(whole.len() > 50);
+
+        let file = tempfile::tempfile().unwrap();
+        file.write_all_at(&code, START as u64).unwrap();
+        for chunk_bytes in [1, 50, 127, 128, 129, 1_000, 10_000] {
+            let find = |code: &[u8]| find_in(code).collect();
+            let found = search(&file, (START as u64, u64::MAX), chunk_bytes, find).unwrap();
+            assert_eq!(found, whole, "{chunk_bytes}");
+        }
     }
 
     #[test]

@@ -10,8 +10,9 @@ use super::names::{Project, Symbol};
 use super::pclntab::{self, Func, Table};
 use crate::arch::go_stubs::FUNCTION_ALIGNMENT;
 use crate::random::Random;
+use crate::sections::Sections;
+use crate::symbols::Elf;
 use crate::symbols::code::Instruction;
-use crate::symbols::{Elf, is_go};
 
 const RAND: &str = "runtime.rand";
 const SELECT: &str = "runtime.selectgo";
@@ -50,10 +51,11 @@ pub(crate) struct Load {
 impl Runtime {
     pub(crate) fn read(file: &File) -> Runtime {
         let cache = ReadCache::new(file);
-        match Elf::parse(&cache) {
-            Ok(elf) if is_go(&elf) => recognise(&elf).map_or(Runtime::Unrecognised, Runtime::Go),
-            _ => Runtime::NotGo,
+        if !Sections::parse(&cache).is_some_and(|it| it.are_of_go()) {
+            return Runtime::NotGo;
         }
+        let draws = Elf::parse(&cache).ok().and_then(|elf| recognise(&elf));
+        draws.map_or(Runtime::Unrecognised, Runtime::Go)
     }
 }
 

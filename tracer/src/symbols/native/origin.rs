@@ -12,6 +12,7 @@ use super::text::Text;
 use crate::origin::{
     Runtime, is_listed, is_own_file, is_system_library, is_virtual_machine_library,
 };
+use crate::sections::Sections;
 use crate::symbols::{Elf, NoSites};
 
 const CRATES: &str = "__rustc std_detect panic_* compiler_builtins addr2line gimli object adler* \
@@ -25,7 +26,7 @@ const C_RUNTIME: &str = "__* _start _init _fini _dl_* _GLOBAL_* _Unwind_* _obsta
 
 /// Returns the reason to reject a file, if its contents or its path show that it is not part of the product.
 pub(in crate::symbols) fn refusal(elf: &Elf<'_>, path: &Path, file_name: &str) -> Option<NoSites> {
-    let runtime = Runtime::of_elf(elf);
+    let runtime = Sections::parse(elf.data()).map_or_default(|it| Runtime::of_elf(&it));
     let is_library = file_name.contains(".so");
     let is_module = path.iter().any(|it| it == "lib-dynload" || it == "site-packages")
         || path.with_file_name("libjava.so").exists();
