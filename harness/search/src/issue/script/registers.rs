@@ -4,8 +4,10 @@
 //! so it gets a list of all allowed results, and passes only if its own are among them.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::zip;
 
 use results::ops::Op;
+use rustc_hash::FxHashSet;
 use serde_json::Value as Json;
 
 use super::words;
@@ -40,13 +42,16 @@ enum Kind {
     Cas { from: Json, to: Json },
 }
 
-/// A prefix of a linearization.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+/// A prefix of a linearization. Results are numbered, so that thousands of states are cheap to copy and compare.
+#[derive(Clone, PartialEq, Eq, Hash)]
 struct State {
     is_placed: Vec<bool>,
     value: String,
-    results: Results,
+    /// By access.
+    results: Vec<usize>,
 }
+
+const NO_RESULT: usize = usize::MAX;
 
 impl Registers {
     /// `initial` is the scenario's `init`.
@@ -115,31 +120,25 @@ fn text(value: &Json) -> String {
 }
 
 /// The results of all linearizations, except those that are part of another's.
-fn allowed(accesses: &[Access], initial: &Json) -> Option<Vec<Results>> {
-    let is_placed = vec![false; accesses.len()];
-    let mut pending = vec![State { is_placed, value: text(initial), results: Results::new() }];
-    let (mut visited, mut complete) = (BTreeSet::new(), BTreeSet::new());
+fn allowed(accesses: &[Access], initial: &Json) -> Option<BTreeSet<Results>> {
+    let (is_placed, results) = (vec![false; accesses.len()], vec![NO_RESULT; accesses.len()]);
+    let mut pending = vec![State { is_placed, value: text(initial), results }];
+    let (mut reached, mut complete) = (FxHashSet::default(), FxHashSet::default());
+    let mut texts = Vec::<String>::new();
 
     while let Some(state) = pending.pop() {
-        if !visited.insert(state.clone()) {
-            continue;
-        }
-        if visited.len() > STATES_MAX {
-            return None;
-        }
-
         let with = |is_placed: bool| {
             let all = accesses.iter().enumerate();
             Vec::from_iter(all.filter(|(at, _)| state.is_placed[*at] == is_placed))
         };
         let (placed, open) = (with(true), with(false));
-        let mut required = open.iter().filter(|(_, it)| !it.is_optional).peekable();
-        if required.peek().is_none() {
+        let required = Vec::from_iter(open.iter().filter(|(_, it)| !it.is_optional));
+        if required.is_empty() {
             complete.insert(state.results.clone());
         }
 
         for (at, access) in &open {
-            if required.clone().any(|(_, it)| it.precedes(access)) {
+            if required.iter().any(|(_, it)| it.precedes(access)) {
                 continue;
             }
             // A change that takes effect after its successor cannot have been acknowledged.
@@ -147,17 +146,36 @@ fn allowed(accesses: &[Access], initial: &Json) -> Option<Vec<Results>> {
             for (result, value) in access.outcomes(&state.value) {
                 let mut next = State { value, ..state.clone() };
                 next.is_placed[*at] = true;
-                next.results.extend((!is_late).then_some((access.step, result)));
-                pending.push(next);
+                if !is_late {
+                    next.results[*at] = number_of(result, &mut texts);
+                }
+                if reached.insert(next.clone()) {
+                    pending.push(next);
+                }
+            }
+            if reached.len() >= STATES_MAX {
+                return None;
             }
         }
     }
 
-    let is_part = |part: &Results, whole: &Results| {
-        part.len() < whole.len() && part.iter().all(|(step, it)| whole.get(step) == Some(it))
+    let is_part = |part: &[usize], whole: &[usize]| {
+        part != whole && zip(part, whole).all(|(part, whole)| *part == NO_RESULT || part == whole)
+    };
+    let by_step = |results: &Vec<usize>| {
+        let all = zip(accesses, results);
+        all.filter_map(|(access, it)| Some((access.step, texts.get(*it)?.clone()))).collect()
     };
     let largest = complete.iter().filter(|it| !complete.iter().any(|other| is_part(it, other)));
-    Some(Vec::from_iter(largest.take(LISTED_MAX + 1).cloned())).filter(|it| it.len() <= LISTED_MAX)
+    let listed = BTreeSet::from_iter(largest.take(LISTED_MAX + 1).map(by_step));
+    (listed.len() <= LISTED_MAX).then_some(listed)
+}
+
+fn number_of(text: String, texts: &mut Vec<String>) -> usize {
+    texts.iter().position(|it| *it == text).unwrap_or_else(|| {
+        texts.push(text);
+        texts.len() - 1
+    })
 }
 
 #[cfg(test)]
