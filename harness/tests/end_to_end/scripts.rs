@@ -84,17 +84,21 @@ fn a_lost_write_recurs_even_without_an_impossible_step() {
 
 #[test]
 #[ignore = "second tier"]
-fn the_page_and_the_script_start_every_process_of_a_node() {
+fn the_page_and_the_script_start_every_process_and_leave_no_shared_memory() {
     let Some(scene) = shelf("script-processes") else { return };
     let side = "{ command = ['sleep', '999'], env.NODE = '{id}' }";
     let system = std::fs::read_to_string(scene.path("shelf.toml")).unwrap();
-    scene.file("shelf.toml", format!("processes.side = {side}\n{system}"));
+    let mark = scene.mark();
+    let sharing = format!("['sh', '-c', 'cd /dev; touch shm/{mark} && exec sleep 999']");
+    let processes = format!("processes.side = {side}\nprocesses.sharing.command = {sharing}");
+    scene.file("shelf.toml", format!("{processes}\n{system}"));
     let Some(script) = export(&scene, API, "drops-tags") else { return };
 
     for text in [&script, &std::fs::read_to_string(scene.path("bug.md")).unwrap()] {
         assert!(text.replace('\'', "").contains("env NODE=n1 sleep 999 &"), "{text}");
     }
     expect(&scene, &script, "", 1);
+    assert!(std::fs::remove_file(format!("/dev/shm/{mark}")).is_err(), "it was left on the host");
 }
 
 #[test]

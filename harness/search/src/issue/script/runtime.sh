@@ -395,7 +395,7 @@ if [ "${1:-}" != --inside ]; then
     for order in "${orders[@]}"; do
       work=$all/$try-$order
       mkdir "$work" && printf '\nTry %s, with the data and logs in %s\n' "$try" "$work"
-      setpriv --pdeathsig KILL unshare --map-root-user --net --uts --pid --mount-proc --kill-child \
+      setpriv --pdeathsig KILL unshare --map-root-user --net --uts --ipc --pid --mount-proc --kill-child \
         bash "$0" --inside "$work" "$order" &
       wait
 
@@ -429,6 +429,8 @@ ip link set lo up
 ip address add 10.77.0.250/32 dev lo
 echo 1 >/proc/sys/net/ipv4/ip_forward
 prepare
+# A killed server would leave its shared memory on the host. A private /dev/shm must hide no file of this script.
+if [[ -d /dev/shm && $(find "$0" "$files" -exec realpath {} +) != */dev/shm/* ]]; then mount -t tmpfs shm /dev/shm; fi
 PATH=$files:$PATH
 cd "$files"
 set +e
