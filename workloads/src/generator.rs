@@ -179,7 +179,7 @@ impl ModelRef {
 }
 
 /// Schedules the reads of the recovery phase and the final phase, for a workload whose final phase
-/// reads each live key once.
+/// reads some keys once each.
 pub(crate) struct FinalReads {
     clients: usize,
     /// By client: a stack of outstanding final reads. `None` before the final phase.

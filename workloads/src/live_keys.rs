@@ -52,6 +52,8 @@ impl KeyNames {
 
 /// A key number that runs do not reach.
 const SPARE: u64 = 999_999;
+/// The final phase reads at most this many retired keys, so that it stays short after a long run.
+const RETIRED_READ_MAX: usize = 16;
 
 /// The live keys, each with the workload's state for it.
 pub(crate) struct LiveKeys<T> {
@@ -109,6 +111,17 @@ impl<T: Default> LiveKeys<T> {
     /// All keys so far, including retired ones.
     pub fn all(&self) -> std::ops::Range<u64> {
         0..self.next
+    }
+
+    /// The keys for the final reads: retired ones from all of the run, and then the live ones. Only
+    /// the former show that old data was lost. Their state begins anew.
+    pub fn revive(&mut self) -> Vec<u64> {
+        let retired = Vec::from_iter(self.all().filter(|key| !self.live.contains(key)));
+        let stride = retired.len().div_ceil(RETIRED_READ_MAX).max(1);
+        let chosen = Vec::from_iter(retired.into_iter().step_by(stride));
+
+        self.states.extend(chosen.iter().map(|&key| (key, KeyState::default())));
+        [&chosen[..], &self.live].concat()
     }
 
     /// A uniformly chosen live key.
@@ -169,6 +182,23 @@ impl<T: Default> LiveKeys<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_final_reads_have_the_live_keys_the_oldest_and_a_bounded_number_of_others() {
+        let settings =
+            Settings { seed: 1, clients: 1, keys: 2, ops_per_key: 1, unknowns_per_key: 1 };
+        for retired in 0..100 {
+            let names = KeyNames { keys: Keys::Text, prefix: "k", first: 0 };
+            let mut keys = LiveKeys::<()>::new(&settings, names);
+            (0..retired).for_each(|_| keys.used(keys.live()[0]));
+
+            let read = keys.revive();
+            assert!(read.ends_with(keys.live()) && read[0] == 0, "{read:?}");
+            assert!(read.iter().all(|&key| keys.get(key).is_some()), "{read:?}");
+            let old = read.len() - keys.live().len();
+            assert!(old == retired || (RETIRED_READ_MAX / 2..=RETIRED_READ_MAX).contains(&old));
+        }
+    }
 
     #[test]
     fn key_names_round_trip() {

@@ -154,8 +154,8 @@ impl<O: Object> ObjectGenerator<O> {
             .find(|&key| self.keys.get(key).is_some_and(|object| object.is_held_by(client)))
     }
 
-    fn keys_by_client(&self) -> Vec<Vec<u64>> {
-        let keys = self.keys.live().to_vec();
+    fn keys_by_client(&mut self) -> Vec<Vec<u64>> {
+        let keys = self.keys.revive();
         match O::ALL_CLIENTS_READ || O::IS_REPLICATED {
             true => vec![keys; self.clients],
             false => crate::generator::round_robin(keys, self.clients),

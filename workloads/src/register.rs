@@ -55,7 +55,7 @@ impl Register {
 
     /// A read of each live key.
     pub fn reads(&self) -> Vec<Operation> {
-        live_reads(&self.keys)
+        reads_of(self.keys.live(), &self.keys)
     }
 }
 
@@ -143,11 +143,14 @@ impl Generator for Register {
     }
 
     fn quiet(&mut self, _: usize) -> Operation {
-        self.finals.quiet(&live_reads(&self.keys))
+        self.finals.quiet(&self.reads())
     }
 
     fn last(&mut self, client: usize) -> Option<Operation> {
-        self.finals.next(client, || live_reads(&self.keys))
+        self.finals.next(client, || {
+            let numbers = self.keys.revive();
+            reads_of(&numbers, &self.keys)
+        })
     }
 
     fn look(&self, operation: &Operation) -> Option<Operation> {
@@ -155,9 +158,9 @@ impl Generator for Register {
     }
 }
 
-fn live_reads(keys: &LiveKeys<Option<u64>>) -> Vec<Operation> {
+fn reads_of(numbers: &[u64], keys: &LiveKeys<Option<u64>>) -> Vec<Operation> {
     let read = |&key: &u64| Operation { f: "read", key: Some(keys.name(key)), value: Json::Null };
-    keys.live().iter().map(read).collect()
+    numbers.iter().map(read).collect()
 }
 
 pub(crate) fn request(operation: &Operation) -> Request {

@@ -177,6 +177,11 @@ fn execute(
     }
 }
 
+/// In most workloads, it has long been retired when the final reads begin.
+fn is_first_key(name: &str) -> bool {
+    name.trim_start_matches(char::is_alphabetic) == "0"
+}
+
 #[test]
 fn every_workload_runs_to_completion_on_a_correct_store() {
     // This store has neither revisions nor streams; those workloads have their own tests.
@@ -190,6 +195,7 @@ fn every_workload_runs_to_completion_on_a_correct_store() {
         let mut store = Store { initial, ..Store::default() };
         std::assert_matches!(store.answer(all.probe()), AnyReply::Known(_) | AnyReply::Other(_));
         let (mut ok, mut seen) = (0, std::collections::BTreeSet::new());
+        let mut unread = None;
         for step in 0..600 {
             let client = step % 3;
             let operation = if step % 50 == 0 { all.quiet(client) } else { all.next(client) };
@@ -200,6 +206,9 @@ fn every_workload_runs_to_completion_on_a_correct_store() {
             }
             all.completed(client, &operation, &outcome);
             seen.insert(operation.f);
+            if let Some(key) = operation.key.filter(|it| it.as_str().is_some_and(is_first_key)) {
+                unread = Some(key);
+            }
         }
         assert!(ok > 200, "{name}: {ok}");
         assert_eq!(entry.reads.contains(&"read"), seen.contains("read"), "{name}: {seen:?}");
@@ -207,6 +216,7 @@ fn every_workload_runs_to_completion_on_a_correct_store() {
         let mut is_first = true;
         for client in [2, 0, 1, 0, 1, 2] {
             while let Some(operation) = all.last(client) {
+                unread.take_if(|it| operation.key.as_ref() == Some(it));
                 final_reads += 1;
                 assert!(final_reads < 500, "{name} does not end: {operation:?}");
                 // The first final read times out, and must be retried.
@@ -218,6 +228,7 @@ fn every_workload_runs_to_completion_on_a_correct_store() {
             }
         }
         assert!(final_reads >= 2 || name == "lock", "{name}: {final_reads}");
+        assert!(unread.is_none() || name == "lock", "{name} would not miss {unread:?}");
     }
 }
 
