@@ -40,8 +40,8 @@ fn a_storm_names_its_link_its_messages_and_their_sender() {
     let Some(scene) = scene() else { return };
     for (transport, refinement, messages) in [
         ("udp", "in resend", "datagrams on UDP port 7001"),
-        ("tcp", "in resend", "writes on TCP port 7001"),
         ("stdio", "retry", "`retry` messages"),
+        ("tcp", "in resend", "writes on TCP port 7001"),
     ] {
         let system = match transport {
             "stdio" => {
