@@ -44,8 +44,15 @@ class Check:
 
 
 def read() -> list[Check]:
-    rows = (line.split("\t") for line in LIST.read_text().splitlines() if line and not line.startswith("#"))
-    return [Check(name, None if seconds == "-" else int(seconds), command) for name, seconds, command in rows]
+    checks = dict[str, Check]()
+    for number, line in enumerate(LIST.read_text().splitlines(), start=1):
+        if not line or line.startswith("#"):
+            continue
+        row = re.fullmatch(r"([^\t]+)\t(\d+|-)\t(\S.*)", line)
+        if not row or row[1] in checks:
+            raise SystemExit(f"{LIST}:{number}: expected a new name, seconds or `-`, and a command, with tabs between them")
+        checks[row[1]] = Check(row[1], None if row[2] == "-" else int(row[2]), row[3])
+    return list(checks.values())
 
 
 def turns(checks: list[Check]) -> list[list[Check]]:
@@ -94,7 +101,7 @@ class Runner:
         with log.open("wb") as output:
             if began + (check.seconds or 0) > self.deadline:
                 return None, 0, log
-            command = ["bash", "-ec", check.command]
+            command = ["bash", "-eo", "pipefail", "-c", check.command]
             child = subprocess.Popen(command, cwd=ROOT, stdin=subprocess.DEVNULL, stdout=output, stderr=output, process_group=0)
         self.running.add(child)
         limit = DAY_S if check.seconds is None else HANG_FACTOR * check.seconds + FIRST_BUILD_S
@@ -156,11 +163,16 @@ def main() -> int:
     parser.add_argument("--turn", type=int, metavar="N", help="run this turn")
     parser.add_argument("--part", default="1/1", metavar="K/N", help="with --all: run every Nth turn from the Kth")
     parser.add_argument("--within", type=int, default=DAY_S, metavar="SECONDS", help="skip the checks that would end later")
-    parser.add_argument("--list", action="store_true", help="print the turns")
+    parser.add_argument("--list", action="store_true", help="print the turns, or the checks that match")
     parser.add_argument("--record", action="store_true", help="write the times of the passes into the list")
     args = parser.parse_args()
     for interrupt in signal.SIGTERM, signal.SIGHUP:
         signal.signal(interrupt, signal.default_int_handler)
+
+    try:
+        pattern = re.compile(args.pattern or "")
+    except re.PatternError as error:
+        parser.error(f"the pattern is no regular expression: {error}")
 
     checks = read()
     cut, unmeasured = turns(checks) or [[]], [it for it in checks if it.seconds is None]
@@ -168,7 +180,8 @@ def main() -> int:
     today = index + 1
     if args.list:
         for number, turn in enumerate(cut, start=1):
-            print(f"turn {number}{' (today)' * (number == today)}", *(f"{it.seconds:5} s  {it.name}" for it in turn), sep="\n")
+            if lines := [f"{it.seconds:5} s  {it.name}" for it in turn if pattern.search(it.name)]:
+                print(f"turn {number}{' (today)' * (number == today)}", *lines, sep="\n")
         return 0
 
     part = re.fullmatch(r"([1-9]\d*)/([1-9]\d*)", args.part)
@@ -178,7 +191,7 @@ def main() -> int:
         parser.error("--turn goes with neither --all nor a pattern")
     if args.all or args.pattern:
         groups = [*cut, *([it] for it in unmeasured)][int(part[1]) - 1 :: int(part[2])]
-        chosen = [it for group in groups for it in group if re.search(args.pattern or "", it.name)]
+        chosen = [it for group in groups for it in group if pattern.search(it.name)]
     else:
         print(f"turn {args.turn or today} of {len(cut)}")
         if unmeasured:
@@ -186,7 +199,7 @@ def main() -> int:
         # A slow machine skips the end of a turn, so every other cycle begins there.
         chosen = cut[(args.turn or today) - 1][:: -1 if cycle % 2 else 1]
     if not chosen:
-        parser.error("no check was selected")
+        parser.error("no check was selected; --list shows their names")
 
     STATE.mkdir(parents=True, exist_ok=True)
     passes, began = passed_file(), time.monotonic()
@@ -201,4 +214,7 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    raise SystemExit(main())
+    try:
+        raise SystemExit(main())
+    except KeyboardInterrupt:
+        raise SystemExit("interrupted; .ci/nightly goes on where it stopped") from None

@@ -33,6 +33,8 @@ COPIED = ["docs/examples", "node", "results/corpus"]
 # A soak or a search for minutes or hours gets this long.
 SHORT = "20s"
 TIMEOUT_S = 1800
+BLOCK = re.compile(r"^((?:<!-- ci .*\n)*)```(\w*)\n((?s:.*?))^```$", re.MULTILINE)
+STRAY = re.compile(r"<!--\s*ci\b|``` *(sh|bash|shell|console)\b")
 
 
 @dataclass
@@ -53,13 +55,30 @@ class Command:
     shown: str = ""
 
 
+def files(*patterns: str) -> list[str]:
+    """The files that a commit of the working tree would have."""
+    command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard", *patterns]
+    return [it for it in subprocess.check_output(command, cwd=ROOT, text=True).split("\0")[:-1] if os.path.lexists(ROOT / it)]
+
+
 def blocks(page: Path) -> list[Block]:
     text, found = page.read_text(), list[Block]()
-    for it in re.finditer(r"^((?:<!-- ci .*\n)*)```(\w*)\n((?s:.*?))^```$", text, re.MULTILINE):
+    # What looks like commands, or like a comment on them, must not be ignored.
+    rest = BLOCK.sub(lambda it: "\n" * it[0].count("\n"), text)
+    if stray := STRAY.search(rest):
+        line = rest.count("\n", 0, stray.start()) + 1
+        raise SystemExit(f"{page}:{line}: only a closed block `sh` or `console` runs, without indentation and right after its comments")
+
+    for it in BLOCK.finditer(text):
         comments = re.findall(r"<!-- ci (\w+): (.*) -->", it[1])
         block = Block(text.count("\n", 0, it.start(2)) + 1, it[2], it[3], comments)
         if len(comments) != it[1].count("\n") or {name for name, _ in comments} - {"skip", "before", "replace", "exit"}:
             raise SystemExit(f"{page}:{block.line}: a comment is not understood")
+        if block.language in ("bash", "shell") or block.language == "console" and not block.text.startswith("$ "):
+            raise SystemExit(f"{page}:{block.line}: put commands into a block `sh`, or after `$ ` in a block `console`")
+        if any(replacement.split(" -> ")[0] not in block.text for replacement in block.said("replace")):
+            raise SystemExit(f"{page}:{block.line}: a replacement matches nothing")
+
         if block.language == "text" and found and found[-1].language == "sh" and not found[-1].shown:
             found[-1].shown = block.text
         found.append(block)
@@ -153,7 +172,11 @@ def check(block: Block, shell: Shell, verbose: bool) -> Iterator[str]:
 
     steps = list(commands(block))
     by_default = [str(int("--until violation" in it.text or bool(violations(it.shown)))) for it in steps]
-    for command, codes in zip(steps, " ".join(block.said("exit")).split() or by_default, strict=True):
+    allowed = " ".join(block.said("exit")).split() or by_default
+    if len(allowed) != len(steps):
+        raise SystemExit(f"line {block.line}: there are {len(steps)} commands, and exit codes for {len(allowed)}")
+
+    for command, codes in zip(steps, allowed, strict=True):
         text = re.sub(r"(--for|--budget) \d+[mh]\b", rf"\1 {SHORT}", command.text)
         for replacement in block.said("replace"):
             old, new = replacement.split(" -> ")
@@ -183,7 +206,7 @@ def follow(page: Path, shell: Shell, verbose: bool) -> Iterator[str]:
 
 
 def open_shell(whitewater: Path, folder: Path) -> Shell:
-    for file in subprocess.check_output(["git", "ls-files", "-z", *COPIED], cwd=ROOT, text=True).split("\0")[:-1]:
+    for file in files(*COPIED):
         (folder / file).parent.mkdir(parents=True, exist_ok=True)
         shutil.copy(ROOT / file, folder / file, follow_symlinks=False)
 
