@@ -118,7 +118,7 @@ impl Object for Log {
     }
 
     const ALL_CLIENTS_READ: bool = true;
-    // Keys never retire: only final reads reveal lost messages, and they skip retired keys.
+    // Keys never retire: only final reads reveal lost messages, and they skip most retired keys.
     const RETIRES: bool = false;
 
     fn final_op(&mut self, context: &mut OpContext) -> Option<Op> {

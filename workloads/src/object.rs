@@ -105,6 +105,7 @@ pub(crate) fn list(body: &Map<String, Json>, field: &str) -> Option<Json> {
 pub(crate) struct ObjectGenerator<O: Object> {
     streams: ClientStreams,
     clients: usize,
+    final_readers: usize,
     keys: LiveKeys<O>,
     names: KeyNames,
     nodes: Vec<NodeId>,
@@ -135,6 +136,7 @@ impl<O: Object> ObjectGenerator<O> {
         Box::new(ObjectGenerator::<O> {
             streams: ClientStreams::new(&settings),
             clients: settings.clients,
+            final_readers: settings.final_readers(),
             keys: LiveKeys::new(&settings, names),
             names,
             nodes: start.nodes.to_vec(),
@@ -158,7 +160,7 @@ impl<O: Object> ObjectGenerator<O> {
         let keys = self.keys.revive();
         match O::ALL_CLIENTS_READ || O::IS_REPLICATED {
             true => vec![keys; self.clients],
-            false => crate::generator::round_robin(keys, self.clients),
+            false => crate::generator::round_robin(keys, self.final_readers),
         }
     }
 }
@@ -245,7 +247,7 @@ impl<O: Object> Generator for ObjectGenerator<O> {
             self.last = Some(self.keys_by_client());
         }
         loop {
-            let key = *self.last.as_ref()?[client].last()?;
+            let key = *self.last.as_ref()?.get(client)?.last()?;
             let mut context = self.streams.take(client);
             // A key that has retired in the meantime needs no final read.
             let op = self.keys.get(key).and_then(|object| object.final_op(&mut context));

@@ -44,7 +44,7 @@ impl Register {
             keys: LiveKeys::new(settings, names),
             read_shares: (0..settings.clients).map(read_share).collect(),
             has_cas: true,
-            finals: FinalReads::new(settings.clients),
+            finals: FinalReads::new(settings),
         }
     }
 
@@ -271,6 +271,14 @@ mod tests {
         assert_eq!(register.keys.live(), [0, 1]);
         register.completed(0, &write, &Outcome::Info("timeout".into()));
         assert_eq!(register.keys.live(), [2, 1]);
+    }
+
+    #[test]
+    fn retired_keys_add_no_concurrent_final_reads() {
+        let mut register = generator(Settings { clients: 9, ..settings() }, Keys::Text);
+        (0..200).for_each(|_| _ = register.next(0));
+        let readers = (0..9).filter(|&client| register.last(client).is_some());
+        assert_eq!(readers.count(), register.keys.live().len());
     }
 
     #[test]

@@ -83,7 +83,7 @@ impl Object for Watched {
     }
 
     const ALL_CLIENTS_READ: bool = true;
-    // Keys never retire: only final reads reveal lost changes, and they skip retired keys.
+    // Keys never retire: only final reads reveal lost changes, and they skip most retired keys.
     const RETIRES: bool = false;
 
     fn final_op(&mut self, context: &mut OpContext) -> Option<Op> {

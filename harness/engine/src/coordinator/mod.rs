@@ -5,7 +5,7 @@
 //! actions.
 //!
 //! A run has five stages: startup, until the cluster serves; the workload under faults; recovery,
-//! with all faults healed and the workload still running; final reads of every live key; shutdown.
+//! with all faults healed and the workload still running; final reads; shutdown.
 
 mod advance;
 mod compare;

@@ -41,7 +41,7 @@ pub(super) enum Phase {
     Draining,
     /// Clients are idle while the last blocks propagate, in a system with a confirmation depth.
     Settling { until: Nanos },
-    /// Each live key is read. The phase is extended from `reserve` while the successes exceed `ok`.
+    /// The workloads read their keys. The phase is extended from `reserve` while the successes exceed `ok`.
     FinalReads { until: Nanos, reserve: Duration, ok: u64 },
     /// The nodes' local states are compared.
     Comparing,
