@@ -181,15 +181,15 @@ impl ModelRef {
 /// Schedules the reads of the recovery phase and the final phase, for a workload whose final phase
 /// reads some keys once each.
 pub(crate) struct FinalReads {
-    readers: usize,
+    clients: usize,
     /// By client: a stack of outstanding final reads. `None` before the final phase.
     pending: Option<Vec<Vec<Operation>>>,
     quiet_reads: usize,
 }
 
 impl FinalReads {
-    pub fn new(settings: &Settings) -> FinalReads {
-        FinalReads { readers: settings.final_readers(), pending: None, quiet_reads: 0 }
+    pub fn new(clients: usize) -> FinalReads {
+        FinalReads { clients, pending: None, quiet_reads: 0 }
     }
 
     /// Cycles through `reads`.
@@ -198,14 +198,15 @@ impl FinalReads {
         reads[self.quiet_reads % reads.len()].clone()
     }
 
-    /// The client's next final read. The first call distributes `reads` among the first clients.
+    /// The client's next final read. The first call gets the stacks of the first clients.
     pub fn next(
         &mut self,
         client: usize,
-        reads: impl FnOnce() -> Vec<Operation>,
+        stacks: impl FnOnce(usize) -> Vec<Vec<Operation>>,
     ) -> Option<Operation> {
-        let pending = self.pending.get_or_insert_with(|| round_robin(reads(), self.readers));
-        pending.get_mut(client)?.pop()
+        let pending = self.pending.get_or_insert_with(|| stacks(self.clients));
+        pending.resize_with(self.clients, Vec::new);
+        pending[client].pop()
     }
 
     /// Retries a final read that did not succeed.
@@ -213,8 +214,6 @@ impl FinalReads {
         if let Some(pending) = &mut self.pending
             && !matches!(outcome, Outcome::Ok(_))
         {
-            // Any client may have a read that the coordinator has queued.
-            pending.resize_with(pending.len().max(client + 1), Vec::new);
             pending[client].push(operation.clone());
         }
     }

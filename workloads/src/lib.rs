@@ -120,14 +120,6 @@ pub struct Settings {
     pub unknowns_per_key: u64,
 }
 
-impl Settings {
-    /// The clients that share the final reads. These are not paced, and one for each retired key too
-    /// could overload a slow system.
-    fn final_readers(&self) -> usize {
-        self.clients.min(self.keys)
-    }
-}
-
 /// A workload's entry in `list workloads`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Description {

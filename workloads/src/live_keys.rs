@@ -4,9 +4,11 @@
 //! This bounds the concurrency that the checker faces on one key.
 
 use std::collections::HashMap;
+use std::iter::zip;
 
 use serde_json::Value as Json;
 
+use crate::generator::round_robin;
 use crate::random::Draw;
 use crate::{Keys, Settings};
 
@@ -113,15 +115,19 @@ impl<T: Default> LiveKeys<T> {
         0..self.next
     }
 
-    /// The keys for the final reads: retired ones from all of the run, and then the live ones. Only
-    /// the former show that old data was lost. Their state begins anew.
-    pub fn revive(&mut self) -> Vec<u64> {
+    /// For each of the first clients, a stack of keys for its final reads. Below the live keys are retired
+    /// ones from all of the run, which alone show that old data was lost. Their state begins anew.
+    pub fn revive(&mut self, clients: usize) -> Vec<Vec<u64>> {
         let retired = Vec::from_iter(self.all().filter(|key| !self.live.contains(key)));
         let stride = retired.len().div_ceil(RETIRED_READ_MAX).max(1);
         let chosen = Vec::from_iter(retired.into_iter().step_by(stride));
 
         self.states.extend(chosen.iter().map(|&key| (key, KeyState::default())));
-        [&chosen[..], &self.live].concat()
+
+        // Final reads are not paced, so a client for each retired key could overload a slow system.
+        let readers = clients.min(self.live.len());
+        let shares = zip(round_robin(chosen, readers), round_robin(self.live.clone(), readers));
+        shares.map(|(retired, live)| [retired, live].concat()).collect()
     }
 
     /// A uniformly chosen live key.
@@ -192,8 +198,10 @@ mod tests {
             let mut keys = LiveKeys::<()>::new(&settings, names);
             (0..retired).for_each(|_| keys.used(keys.live()[0]));
 
-            let read = keys.revive();
-            assert!(read.ends_with(keys.live()) && read[0] == 0, "{read:?}");
+            let stacks = keys.revive(9);
+            assert_eq!(Vec::from_iter(stacks.iter().map(|it| it[it.len() - 1])), keys.live());
+            let read = stacks.concat();
+            assert_eq!(read[0], 0);
             assert!(read.iter().all(|&key| keys.get(key).is_some()), "{read:?}");
             let old = read.len() - keys.live().len();
             assert!(old == retired || (RETIRED_READ_MAX / 2..=RETIRED_READ_MAX).contains(&old));

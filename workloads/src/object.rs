@@ -105,7 +105,6 @@ pub(crate) fn list(body: &Map<String, Json>, field: &str) -> Option<Json> {
 pub(crate) struct ObjectGenerator<O: Object> {
     streams: ClientStreams,
     clients: usize,
-    final_readers: usize,
     keys: LiveKeys<O>,
     names: KeyNames,
     nodes: Vec<NodeId>,
@@ -136,7 +135,6 @@ impl<O: Object> ObjectGenerator<O> {
         Box::new(ObjectGenerator::<O> {
             streams: ClientStreams::new(&settings),
             clients: settings.clients,
-            final_readers: settings.final_readers(),
             keys: LiveKeys::new(&settings, names),
             names,
             nodes: start.nodes.to_vec(),
@@ -157,10 +155,9 @@ impl<O: Object> ObjectGenerator<O> {
     }
 
     fn keys_by_client(&mut self) -> Vec<Vec<u64>> {
-        let keys = self.keys.revive();
         match O::ALL_CLIENTS_READ || O::IS_REPLICATED {
-            true => vec![keys; self.clients],
-            false => crate::generator::round_robin(keys, self.final_readers),
+            true => vec![self.keys.revive(1).concat(); self.clients],
+            false => self.keys.revive(self.clients),
         }
     }
 }

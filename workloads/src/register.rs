@@ -44,7 +44,7 @@ impl Register {
             keys: LiveKeys::new(settings, names),
             read_shares: (0..settings.clients).map(read_share).collect(),
             has_cas: true,
-            finals: FinalReads::new(settings),
+            finals: FinalReads::new(settings.clients),
         }
     }
 
@@ -147,9 +147,9 @@ impl Generator for Register {
     }
 
     fn last(&mut self, client: usize) -> Option<Operation> {
-        self.finals.next(client, || {
-            let numbers = self.keys.revive();
-            reads_of(&numbers, &self.keys)
+        self.finals.next(client, |clients| {
+            let stacks = self.keys.revive(clients);
+            stacks.iter().map(|numbers| reads_of(numbers, &self.keys)).collect()
         })
     }
 
@@ -271,14 +271,6 @@ mod tests {
         assert_eq!(register.keys.live(), [0, 1]);
         register.completed(0, &write, &Outcome::Info("timeout".into()));
         assert_eq!(register.keys.live(), [2, 1]);
-    }
-
-    #[test]
-    fn retired_keys_add_no_concurrent_final_reads() {
-        let mut register = generator(Settings { clients: 9, ..settings() }, Keys::Text);
-        (0..200).for_each(|_| _ = register.next(0));
-        let readers = (0..9).filter(|&client| register.last(client).is_some());
-        assert_eq!(readers.count(), register.keys.live().len());
     }
 
     #[test]
