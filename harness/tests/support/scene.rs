@@ -349,6 +349,7 @@ pub fn judged(verdict: &Json) -> Vec<String> {
 pub fn report_skip(reason: &str) {
     let thread = std::thread::current();
     // libtest captures only the print macros, and may have left its own line unfinished.
-    let _ =
-        writeln!(std::io::stderr(), "\nSKIPPED {}: {reason}", thread.name().unwrap_or("a test"));
+    let line = format!("\nSKIPPED {}: {reason}\n", thread.name().unwrap_or("a test"));
+    // stderr is unbuffered, so only a single write keeps other tests' output out of the line.
+    let _ = std::io::stderr().write_all(line.as_bytes());
 }
