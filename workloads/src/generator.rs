@@ -226,15 +226,6 @@ pub(crate) fn read_of(operation: &Operation, reads: Vec<Operation>) -> Option<Op
     Some(Operation { key, ..read })
 }
 
-/// Distributes items among clients.
-pub(crate) fn round_robin<T>(all: Vec<T>, clients: usize) -> Vec<Vec<T>> {
-    let mut shares: Vec<Vec<T>> = (0..clients).map(|_| Vec::new()).collect();
-    for (at, one) in all.into_iter().enumerate() {
-        shares[at % clients].push(one);
-    }
-    shares
-}
-
 /// Concurrent workloads with disjoint clients: with `n` generators, client `c` belongs to generator
 /// `c % n`.
 pub struct Generators {

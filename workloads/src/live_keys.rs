@@ -8,7 +8,6 @@ use std::iter::zip;
 
 use serde_json::Value as Json;
 
-use crate::generator::round_robin;
 use crate::random::Draw;
 use crate::{Keys, Settings};
 
@@ -183,6 +182,15 @@ impl<T: Default> LiveKeys<T> {
     pub fn number(&self, name: &Json) -> Option<u64> {
         self.names.number(name)
     }
+}
+
+/// Distributes keys among clients.
+pub(crate) fn round_robin<T>(all: Vec<T>, clients: usize) -> Vec<Vec<T>> {
+    let mut shares: Vec<Vec<T>> = (0..clients).map(|_| Vec::new()).collect();
+    for (at, one) in all.into_iter().enumerate() {
+        shares[at % clients].push(one);
+    }
+    shares
 }
 
 #[cfg(test)]

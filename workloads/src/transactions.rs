@@ -12,8 +12,8 @@ use protocol::any::{AnyReply, AnyRequest};
 use serde_json::{Map, Value as Json, json};
 
 use crate::client_streams::{ClientStreams, OpContext};
-use crate::generator::{Generator, ModelRef, Start, round_robin};
-use crate::live_keys::{KeyNames, LiveKeys};
+use crate::generator::{Generator, ModelRef, Start};
+use crate::live_keys::{KeyNames, LiveKeys, round_robin};
 use crate::replica_reads::{ReplicaReads, without_retry};
 use crate::{Operation, Outcome, ReplyOutcome, reply};
 use convergence::Convergence;
