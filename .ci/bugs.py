@@ -24,11 +24,17 @@ class Bug:
 
 
 def read() -> Iterator[Bug]:
+    names, files = set[str](), set[str]()
     for number, line in enumerate((ROOT / TABLE).read_text().splitlines(), start=1):
         if not line or line.startswith("#"):
             continue
         if not (row := ROW.fullmatch(line)):
             raise SystemExit(f"{TABLE}:{number}: expected the columns that the top of the file lists, with tabs between them")
+        if row[1] in names or row[3] in files:
+            raise SystemExit(f"{TABLE}:{number}: an earlier row has this name or this file")
+        names.add(row[1])
+        files.add(row[3])
+
         try:
             test = tomllib.loads((ROOT / row[3]).read_text())
             yield Bug(row[1], row[2], row[3], row[4], test["system"], "evidence" in test.get("expect", {}))

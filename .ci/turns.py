@@ -48,7 +48,7 @@ def read() -> list[Check]:
     for number, line in enumerate(LIST.read_text().splitlines(), start=1):
         if not line or line.startswith("#"):
             continue
-        row = re.fullmatch(r"([^\t]+)\t(\d+|-)\t(\S.*)", line)
+        row = re.fullmatch(r"([^\t]+)\t(\d+|-)\t([^\s#].*)", line)
         if not row or row[1] in checks:
             raise SystemExit(f"{LIST}:{number}: expected a new name, seconds or `-`, and a command, with tabs between them")
         checks[row[1]] = Check(row[1], None if row[2] == "-" else int(row[2]), row[3])

@@ -34,7 +34,7 @@ COPIED = ["docs/examples", "node", "results/corpus"]
 SHORT = "20s"
 TIMEOUT_S = 1800
 BLOCK = re.compile(r"^((?:<!-- ci .*\n)*)```(\w*)\n((?s:.*?))^```$", re.MULTILINE)
-STRAY = re.compile(r"<!--\s*ci\b|``` *(sh|bash|shell|console)\b")
+STRAY = re.compile(r"<!--\s*ci\b|(```|~~~) *(sh|bash|zsh|shell|console)\b", re.IGNORECASE)
 
 
 @dataclass
@@ -74,8 +74,15 @@ def blocks(page: Path) -> list[Block]:
         block = Block(text.count("\n", 0, it.start(2)) + 1, it[2], it[3], comments)
         if len(comments) != it[1].count("\n") or {name for name, _ in comments} - {"skip", "before", "replace", "exit"}:
             raise SystemExit(f"{page}:{block.line}: a comment is not understood")
-        if block.language in ("bash", "shell") or block.language == "console" and not block.text.startswith("$ "):
+        if re.search(r"(?m)^```", block.text):
+            raise SystemExit(f"{page}:{block.line}: this block is not closed before the next one")
+        if not block.language:
+            raise SystemExit(f"{page}:{block.line}: name the block's language: `sh` for commands, or `text` for output")
+        is_ignored = block.language not in ("sh", "console") and STRAY.match(f"```{block.language}")
+        if is_ignored or block.language == "console" and not block.text.startswith("$ "):
             raise SystemExit(f"{page}:{block.line}: put commands into a block `sh`, or after `$ ` in a block `console`")
+        if any(replacement.count(" -> ") != 1 for replacement in block.said("replace")):
+            raise SystemExit(f"{page}:{block.line}: a replacement is OLD -> NEW")
         if any(replacement.split(" -> ")[0] not in block.text for replacement in block.said("replace")):
             raise SystemExit(f"{page}:{block.line}: a replacement matches nothing")
 

@@ -36,13 +36,16 @@ def unlisted() -> Iterator[str]:
     # A row is often a copy of another.
     for check in checks:
         kind, _, subject = check.name.partition(" ")
-        if kind in ("page", "bugs", "kit", "step", "suite", "adapter", "product", "test") and subject not in check.command:
+        is_named = re.search(rf"(?<![\w.-]){re.escape(subject)}(?![\w.@-])", check.command)
+        if kind in ("page", "bugs", "kit", "step", "suite", "adapter", "product", "test") and not is_named:
             yield f"the command of `{check.name}` does not name {subject}"
 
 
 def unused() -> Iterator[str]:
     """A directory of examples is one program, so a check need only name a part of it."""
     texts = [(ROOT / it).read_text() for it in files(*CHECKS)]
+    # A row that is commented out runs nothing.
+    texts = [re.sub(r"(?m)^#.*", "", it) for it in texts]
     texts += [block.text for page in files("README.md", "docs/*.md") for block in tutorial.runnable(ROOT / page)]
     text = "\n".join(texts)
     for name in sorted({Path(it.removeprefix(EXAMPLES)).parts[0] for it in files(EXAMPLES)}):
