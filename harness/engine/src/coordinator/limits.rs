@@ -98,6 +98,10 @@ pub const INDETERMINATE_AFTER_BREACH_MAX: u64 = 5;
 /// The minimum operation timeout after the last heal.
 pub const HEALED_OP_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Late replies after the last heal raise the operation timeout up to this. It leaves time for
+/// another attempt within the recovery limit.
+pub const SLOW_OP_TIMEOUT_MAX: Duration = Duration::from_secs(5);
+
 /// An operation type that never succeeded is unsupported after this many rejections, if every node
 /// has rejected it.
 pub const REJECTIONS_BY_ALL: u64 = 10;

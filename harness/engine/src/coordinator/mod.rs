@@ -471,6 +471,7 @@ impl Coordinator {
                 }
             }
             Event::AnsweredLate { client, msg_id, reply } => {
+                self.clients.answered_late(client, msg_id, now);
                 let workload = &mut self.generators;
                 match self.clients.overdue.answered(client, msg_id, &reply, workload) {
                     Some(Ok(completion)) => out.push(Action::CompleteLate(completion)),

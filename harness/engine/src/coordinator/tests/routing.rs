@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use protocol::NodeId;
+use protocol::any::AnyRequest;
 use protocol::error_code;
-use protocol::message::Reply;
+use protocol::message::{Reply, Request};
 use workloads::generator::Generators;
 use workloads::{Outcome, Settings};
 
@@ -338,4 +339,38 @@ fn rushes_do_not_delay_a_client_beyond_the_recovery_limit() {
     assert!(fixture.clients.next_wakeup() > Some(90_000 * MS));
     fixture.clients.begin_recovery(fixture.now);
     assert!(fixture.clients.next_wakeup() < Some(3_000 * MS));
+}
+
+#[test]
+fn a_late_reply_lengthens_the_timeout_only_after_the_last_heal() {
+    const LATENCY: Nanos = 1_500 * MS;
+    for is_healed in [false, true] {
+        let mut fixture = Fixture::new(None);
+        if is_healed {
+            fixture.clients.begin_recovery(fixture.now);
+        }
+        let (invoked_at, (late, _)) = (fixture.now, fixture.last_attempt());
+        fixture.wake();
+        fixture.end(true);
+        fixture.now = invoked_at + LATENCY;
+        fixture.advance();
+
+        fixture.clients.answered_late(0, late, fixture.now);
+        let waits = |it: &Fixture| it.clients.next_wakeup().unwrap() > it.now + LATENCY;
+        fixture.wake();
+        fixture.end(true);
+        assert_eq!(waits(&fixture), is_healed);
+
+        // A quick success restores the timeout.
+        let Some(Action::Attempt { msg_id, request, .. }) = fixture.out.last() else {
+            panic!("the next operation has begun")
+        };
+        let reply = match request {
+            AnyRequest::Known(Request::Write { .. }) => Reply::WriteOk {},
+            AnyRequest::Known(Request::Cas { .. }) => Reply::CasOk {},
+            _ => Reply::ReadOk { value: 1.into() },
+        };
+        fixture.answer(*msg_id, &reply);
+        assert!(!waits(&fixture));
+    }
 }

@@ -50,6 +50,8 @@ pub struct Clients {
     /// Periods of reduced load. `None` after the last heal.
     lulls: Option<Lulls>,
     timeout: Nanos,
+    /// What slow replies after the last heal add to the timeout.
+    extension: Nanos,
     /// The end of [`ClientPlan::writing_time`].
     writes_until: Option<Nanos>,
     /// Time between two operations of one client, if the rate is limited.
@@ -108,6 +110,7 @@ impl Clients {
                 Lulls::new(seed, nanos(period), plan.min_ok).trickling(plan.trickle.map(nanos))
             }),
             timeout: nanos(plan.op_timeout),
+            extension: 0,
             writes_until: None,
             interval,
             mode: Mode::Idle,
@@ -299,6 +302,28 @@ impl Clients {
             let latest = now.saturating_add(most).saturating_add(nanos(limits::RUSH_DELAY_MAX));
             self.clients.iter_mut().for_each(|client| client.due = client.due.min(latest));
         }
+    }
+
+    /// After the last heal, a late reply lengthens the timeout. Each timeout adds a request to the
+    /// queue of a slow node, which would then never answer in time again.
+    pub fn answered_late(&mut self, client: ClientIndex, msg_id: u64, now: Nanos) {
+        let invoked_at = self.overdue.invoked_at(client, msg_id).filter(|it| *it >= self.healed_at);
+        let Some(latency) = invoked_at.map(|it| now.saturating_sub(it)) else { return };
+
+        let added = self.extension_for(latency).saturating_sub(self.extension);
+        self.extension += added;
+
+        // Final operations are not paced, so the pending ones wait in the same queue.
+        if self.mode == Mode::Finishing {
+            let pending = self.clients.iter_mut().filter_map(|client| client.current.as_mut());
+            pending.for_each(|it| it.deadline = it.deadline.saturating_add(added));
+        }
+    }
+
+    /// What the timeout lacks for a reply that takes twice as long as this one.
+    fn extension_for(&self, latency: Nanos) -> Nanos {
+        let needed = latency.saturating_mul(2).min(nanos(limits::SLOW_OP_TIMEOUT_MAX));
+        needed.saturating_sub(self.timeout)
     }
 
     /// Restricts clients to reads. The restriction starts once a few operations have been answered,
@@ -562,7 +587,7 @@ impl Clients {
 
         client.current = Some(PendingOp {
             operation,
-            deadline: now.saturating_add(self.timeout),
+            deadline: now.saturating_add(self.timeout).saturating_add(self.extension),
             msg_ids: Vec::new(),
             node,
             hints: 0,
@@ -585,8 +610,9 @@ impl Clients {
         out: &mut Vec<Action>,
     ) {
         let count = self.clients.len() as i64;
+        let Some(current) = self.clients[at].current.take() else { return };
+        let extension = self.extension_for(now.saturating_sub(current.invoked_at));
         let client = &mut self.clients[at];
-        let Some(current) = client.current.take() else { return };
 
         if self.confirm_until.is_some_and(|until| current.invoked_at >= until) {
             workload.expire(at);
@@ -621,6 +647,9 @@ impl Clients {
         }
 
         let is_answered = matches!(outcome, Outcome::Ok(_));
+        if is_answered {
+            self.extension = self.extension.min(extension);
+        }
         if current.is_final && self.mode == Mode::Finishing {
             let is_early = |until| !is_answered || current.invoked_at < until;
             if !is_answered && self.source.is_scripted() && client.is_done
@@ -642,7 +671,7 @@ impl Clients {
         }
 
         let node = self.plan.nodes[current.node].clone();
-        if matches!(outcome, Outcome::Info(_)) && !current.is_final {
+        if matches!(outcome, Outcome::Info(_)) {
             let (node, pending) = (node.clone(), current.clone());
             self.overdue.push(Indeterminate { client: at, process, node, pending });
         }

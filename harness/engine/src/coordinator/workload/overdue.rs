@@ -1,7 +1,7 @@
 //! Operations that completed as indeterminate, and may still get a reply.
 //!
-//! A late reply must be as correct as a timely one. The client has moved on, so the reply is only
-//! used to give the checker the operation's real outcome.
+//! A late reply must be as correct as a timely one. The client has moved on, so the reply only
+//! gives the checker the operation's real outcome, and shows how slow the node is.
 
 use std::collections::VecDeque;
 
@@ -12,7 +12,7 @@ use workloads::generator::Generators;
 use workloads::{Outcome, ReplyOutcome};
 
 use super::client::PendingOp;
-use crate::coordinator::event::{ClientIndex, Complete};
+use crate::coordinator::event::{ClientIndex, Complete, Nanos};
 use crate::coordinator::limits::OVERDUE_MAX;
 
 /// The operations, oldest first.
@@ -39,6 +39,16 @@ impl Overdue {
         self.0.clear();
     }
 
+    fn position(&self, client: ClientIndex, msg_id: u64) -> Option<usize> {
+        self.0
+            .iter()
+            .rposition(|it| it.client == client && it.pending.msg_ids.last() == Some(&msg_id))
+    }
+
+    pub fn invoked_at(&self, client: ClientIndex, msg_id: u64) -> Option<Nanos> {
+        Some(self.0[self.position(client, msg_id)?].pending.invoked_at)
+    }
+
     /// The definite completion that a late reply gives, or its breach of the node contract.
     pub fn answered(
         &mut self,
@@ -47,9 +57,8 @@ impl Overdue {
         reply: &AnyReply,
         workload: &mut Generators,
     ) -> Option<Result<Complete, (NodeId, String)>> {
-        let mut all = self.0.iter();
-        let at =
-            all.rposition(|it| it.client == client && it.pending.msg_ids.last() == Some(&msg_id))?;
+        // A final operation has been repeated instead.
+        let at = self.position(client, msg_id).filter(|at| !self.0[*at].pending.is_final)?;
         // The request was sent twice. An error reply covers only one attempt, and the other may
         // have succeeded.
         if self.0[at].pending.is_resend && matches!(reply, AnyReply::Known(Reply::Error { .. })) {
