@@ -99,6 +99,9 @@ fn the_page_and_the_script_start_every_process_and_leave_no_shared_memory() {
     }
     expect(&scene, &script, "", 1);
     assert!(std::fs::remove_file(format!("/dev/shm/{mark}")).is_err(), "it was left on the host");
+
+    expect(&scene, &script.replace("touch shm/", "touch /dev/shm/"), "", 1);
+    assert!(std::fs::remove_file(format!("/dev/shm/{mark}")).is_ok(), "a named path was hidden");
 }
 
 #[test]

@@ -429,8 +429,9 @@ ip link set lo up
 ip address add 10.77.0.250/32 dev lo
 echo 1 >/proc/sys/net/ipv4/ip_forward
 prepare
-# A killed server would leave its shared memory on the host. A private /dev/shm must hide no file of this script.
-if [[ -d /dev/shm && $(find "$0" "$files" -printf '%l\n' -exec realpath {} +) != */dev/shm/* ]]; then mount -t tmpfs shm /dev/shm; fi
+# A killed server would leave its shared memory on the host. A private /dev/shm must hide no file that this script names.
+named=$(declare -f prepare steps && find "$0" "$files" -printf '%l\n' -exec realpath {} +) || true
+if [[ -d /dev/shm && $named != */dev/shm/* ]]; then mount -t tmpfs shm /dev/shm; fi
 PATH=$files:$PATH
 cd "$files"
 set +e
