@@ -15,6 +15,7 @@
 //! docs/internals/search.md#the-raft-suite lists those that may hide a bug.
 
 pub mod cases;
+mod elections;
 pub mod load;
 mod progress;
 pub mod reached;

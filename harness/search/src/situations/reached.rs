@@ -15,6 +15,7 @@ use results::fault_group::Group;
 use results::link::Link;
 use results::{FaultEvent, FaultOp};
 
+use super::elections;
 use super::record::{Period, Record, View, conflict, replay};
 use super::script::{ALL, EXPECTATIONS, LATENCY, Node};
 
@@ -22,6 +23,9 @@ use super::script::{ALL, EXPECTATIONS, LATENCY, Node};
 /// retransmissions cannot explain that many installs.
 const LOOP_INSTALLS: usize = 20;
 const LOOP_NS: u64 = 1_000_000_000;
+
+/// A free voter that refuses an equal log this often is not merely waiting for a lease to end.
+const REFUSALS_MIN: usize = 3;
 
 /// The situation that a run reached, or the unmet precondition.
 pub type Reached = Result<Situation, &'static str>;
@@ -73,7 +77,8 @@ pub fn stall(record: &Record, patience: Duration) -> Option<String> {
         let has_leader = nodes.iter().any(|it| record.leading(*it, from).is_some())
             || record.leaders().any(|it| period.contains(&it.t_ns));
         if !has_leader {
-            return Some(format!("{names} were connected for {patience:?}, and elected no leader"));
+            let account = elections::account(record, &nodes, &period);
+            return Some(format!("{names} were connected for {patience:?}, and elected no leader: {account}"));
         }
 
         let ahead = nodes.iter().map(|it| record.at(*it, from)).max_by_key(|it| it.commit)?;
@@ -631,15 +636,26 @@ pub(crate) fn compacted_vote(record: &Record) -> Reached {
     )?;
     require(refused(record, 3, 5, &period), "that voter was not free, or was not asked")?;
 
-    let winner = record.leaders().find(|it| it.t_ns >= *period.start()).ok_or("no node won")?;
-    reached(format!(
-        "{} had only the snapshot at index {} and refused {}, and {} won term {}",
-        record.id(3),
-        voter.snapshot,
-        record.id(5),
-        winner.node,
-        winner.term
-    ))
+    // The voter then campaigns with its empty log, and no other node can win.
+    let period = record.mark(1)?;
+    let (own, index) = (record.id(3), voter.snapshot);
+    if let Some(won) = record.leaders().find(|it| it.node == *own && period.contains(&it.t_ns)) {
+        let refused = record.id(5);
+        return reached(format!(
+            "{own} had only the snapshot at index {index}, refused {refused}, and won term {}",
+            won.term
+        ));
+    }
+
+    let end = |node| record.at(node, *period.end()).end();
+    let is_wrong =
+        |node| end(node) <= end(3) && elections::refusals(record, node, 3, &period) >= REFUSALS_MIN;
+    require([2, 5].into_iter().any(is_wrong), "the node with the empty log did not win")?;
+    let account = elections::account(record, &[3, 2, 5], &period);
+    let evidence = format!(
+        "{own} had only the snapshot at index {index}, and lost to no newer log: {account}"
+    );
+    Ok(Situation { evidence, outcome: Outcome::Stalled })
 }
 
 pub(crate) fn snapshot_serves(record: &Record) -> Reached {

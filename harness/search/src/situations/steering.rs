@@ -472,7 +472,9 @@ pub fn compacted_vote(script: &mut Script, restarts: bool) {
         script.crash(&ALL);
     }
     script.canvass(5, &[2, 3]);
-    script.expect(only(&[2, 3, 5]), any_leader());
+    script.elect(3, &[2, 5]);
+    script.mark();
+    script.expect(only(&[2, 3, 5]), installed(script, 5));
 }
 
 pub fn snapshot_serves(script: &mut Script, restarts: bool) {
