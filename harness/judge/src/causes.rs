@@ -95,6 +95,12 @@ pub fn causes(verdict: &RunVerdict) -> Vec<Finding> {
     all
 }
 
+/// The check that names a run: of its first cause, or else of its first finding.
+pub fn earliest(verdict: &RunVerdict) -> Option<Check> {
+    let first = |all: Vec<Finding>| all.into_iter().next();
+    first(every_cause(verdict)).or_else(|| first(every_finding(verdict))).map(|it| it.check)
+}
+
 /// Like [`causes`], with a finding for each key, object, exit or alarm.
 pub fn every_cause(verdict: &RunVerdict) -> Vec<Finding> {
     let mut all = every_finding(verdict);
@@ -105,12 +111,14 @@ pub fn every_cause(verdict: &RunVerdict) -> Vec<Finding> {
     // come at any time, so no order is known.
     let is_timed = all.iter().all(|it| it.onset_ns.is_some() || !it.signature.is_message());
 
-    // The most specific leads among findings of one moment, and among those without times.
+    // Among findings of one moment, a wrong step precedes its damage. Otherwise the most specific
+    // leads, as among those without times.
     let before_exit = verdict.stats.get(BEFORE_EXIT).and_then(Json::as_str);
     all.sort_by_cached_key(|it| {
         let began = is_timed.then(|| beginning(it, &exits));
         let line = it.onset_line.filter(|_| is_timed).unwrap_or(u64::MAX);
-        (began, Some(it.check.name.as_str()) != before_exit, it.signature.rank(), line)
+        let is_step = is_timed && it.is_single_step();
+        (began, !is_step, Some(it.check.name.as_str()) != before_exit, it.signature.rank(), line)
     });
     all
 }
@@ -118,7 +126,7 @@ pub fn every_cause(verdict: &RunVerdict) -> Vec<Finding> {
 /// The time by which a finding is ordered. An alarm just before an exit is part of that crash, and
 /// must not displace it.
 fn beginning(finding: &Finding, exits: &[Finding]) -> u64 {
-    let Some(onset) = finding.onset_ns else { return u64::MAX };
+    let Some(onset) = finding.origin_ns() else { return u64::MAX };
     if finding.check.name != LOG_ALARMS {
         return onset;
     }

@@ -166,10 +166,13 @@ impl Attempt {
         checks.any(|it| it.verdict == CheckVerdict::Unknown && it.name != "vacuity")
     }
 
-    /// The checks with this result, and the reason of the first such check.
+    /// The checks with this result, and the reason of the earliest.
     pub fn finding(&self, result: CheckVerdict) -> Option<String> {
         let checks = || self.verdict.checks.iter().filter(|check| check.verdict == result);
-        let first = checks().next()?;
+        let first = match result {
+            CheckVerdict::Violation => judge::causes::earliest(&self.verdict)?,
+            _ => checks().next()?.clone(),
+        };
         let names: Vec<&str> = checks().map(|check| check.label()).collect();
         Some(format!(
             "{} ({}): {}",
