@@ -102,8 +102,8 @@ named! {
         Rounds "rounds",
         /// All of them do.
         OnlyRounds "only-rounds",
-        /// Some runs of a search take a case of the Raft suite: see `run::situation`.
-        Situations "situations",
+        /// Some runs of a search take a case of the Raft suite: see `run::case`.
+        Cases "situations",
     }
 }
 
@@ -150,7 +150,7 @@ impl Heuristic {
                 | RollingCrashes
                 | Rush
                 | Rounds
-                | Situations
+                | Cases
         )
     }
 

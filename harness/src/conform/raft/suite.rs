@@ -11,9 +11,9 @@ use results::{CheckVerdict, Overall, PartialSettings, RunDir, RunVerdict, Settin
 use search::executor::frontend::usage;
 use search::executor::launcher::Unwatched;
 use search::run::{self, Prepared, RunResult, UsageError};
-use search::situations::cases::Need;
-use search::situations::record::Record;
-use search::situations::script::{self, Script, Terms};
+use search::suite::cases::Need;
+use search::suite::record::Record;
+use search::suite::script::{self, Script, Terms};
 
 use crate::conform::{Request, Row, Status};
 

@@ -1,4 +1,4 @@
-//! Builds the faults and operations of a situation as a sequence of stages.
+//! Builds the faults and operations of a case as a sequence of stages.
 //!
 //! A stage connects some nodes and pauses the others, for a time or until a trace event. That lets
 //! `steering` choose who wins an election and who gets an entry, from outside the nodes. Durations

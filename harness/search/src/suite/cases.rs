@@ -1,4 +1,4 @@
-//! The table of situations: the features that each needs from the system, and the rule of Raft that
+//! The table of cases: the features that each needs from the system, and the rule of Raft that
 //! it tests.
 
 use cluster::nemesis::kinds::disk::{DISK_STALL, SYNC_ERROR};
@@ -43,21 +43,21 @@ pub enum Need {
     LargeValues,
 }
 
-/// Scripts a scenario. The flag selects the second variation instead of the first.
+/// Scripts a case. The flag selects the second variation instead of the first.
 #[derive(Clone, Copy)]
 pub enum Steering {
     Stages(fn(&mut Script, bool)),
     Load(fn(&mut Load, bool)),
 }
 
-/// A named scenario.
+/// A case of the suite.
 pub struct Case {
     pub id: &'static str,
     pub title: &'static str,
     pub needs: &'static [Need],
     pub steering: Steering,
     pub reached: fn(&Record) -> Reached,
-    /// The rule that the scenario tests.
+    /// The rule that the case tests.
     pub rule: &'static str,
     /// The signatures of the findings that show a breach of that rule.
     pub breaches: &'static [&'static str],

@@ -1,4 +1,4 @@
-//! Fits the cases of [`crate::situations`] to a system: says what each needs, and turns
+//! Fits the cases of [`crate::suite`] to a system: says what each needs, and turns
 //! the key `situation` into the random variation of one seed.
 
 use std::time::Duration;
@@ -18,9 +18,9 @@ use workloads::random::Stream;
 
 use super::profile::{self, is_scripted};
 use super::{Prepared, UsageError, faults};
-use crate::situations::cases::{self, Case, Need, Steering};
-use crate::situations::load::Load;
-use crate::situations::script::{Script, Terms};
+use crate::suite::cases::{self, Case, Need, Steering};
+use crate::suite::load::Load;
+use crate::suite::script::{Script, Terms};
 
 const SNAPSHOT_ENTRIES: &str = "snapshot_entries";
 /// Options that delay compaction.
@@ -162,7 +162,7 @@ impl Prepared {
         run
     }
 
-    /// The options that no situation may vary: the user's, and those without which the system does
+    /// The options that no case may vary: the user's, and those without which the system does
     /// not tolerate pauses.
     pub fn fixed_options(&self) -> Values {
         let mut fixed = self.built.system.promises.options_for_pauses();
@@ -199,7 +199,7 @@ impl Prepared {
     ///
     /// # Errors
     /// It is unknown, the scenario has another script, or the system cannot take it.
-    pub(super) fn situation(&self) -> Result<Option<&'static Case>, UsageError> {
+    pub(super) fn varied_case(&self) -> Result<Option<&'static Case>, UsageError> {
         let Some(id) = &self.scenario.situation else { return Ok(None) };
         let case = cases::named(id).map_err(|why| UsageError(format!("`situation`: {why}")))?;
 
