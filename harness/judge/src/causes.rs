@@ -185,6 +185,8 @@ impl Signature {
 
 #[cfg(test)]
 mod tests {
+    use results::evidence::{Evidence, WrongStep};
+
     use super::*;
 
     #[test]
@@ -208,6 +210,28 @@ mod tests {
             RunVerdict::new("x", expected.into_iter().rev().map(check).collect(), Vec::new());
         let order = Vec::from_iter(causes(&verdict).iter().map(|it| it.signature.to_string()));
         assert_eq!(order, expected.map(|(signature, _)| signature));
+    }
+
+    #[test]
+    fn a_wrong_step_orders_its_finding_and_precedes_damage_of_the_same_time() {
+        let check = |(name, anomaly, time_ns, onset_ns): (&str, &str, u64, u64)| {
+            let wrong_step = Some(WrongStep { node: "n1".into(), time_ns });
+            let evidence =
+                Evidence { anomaly: Some(anomaly.into()), wrong_step, ..Evidence::default() };
+            let found = Finding::of_anomaly(name, anomaly, evidence);
+            Finding { onset_ns: Some(onset_ns), ..found }.alone(Examined::Whole).store()
+        };
+        let expected = [
+            ("durable-before-sent", "vote-request", 1, 9),
+            ("commit-safety", "older-term", 2, 2),
+            ("election-safety", "two-leaders", 2, 2),
+        ];
+
+        let verdict =
+            RunVerdict::new("x", expected.into_iter().rev().map(check).collect(), Vec::new());
+        let order = Vec::from_iter(causes(&verdict).into_iter().map(|it| it.check.name));
+        assert_eq!(order, expected.map(|(name, ..)| name));
+        assert_eq!(earliest(&verdict).unwrap().reason, "vote-request");
     }
 
     #[test]

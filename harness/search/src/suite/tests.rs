@@ -1,9 +1,10 @@
 use protocol::NodeId;
-use protocol::trace::{Append, ChainHash, Entry, Head, Leader, Step, TraceEvent, TraceKind};
+use protocol::trace::{Append, ChainHash, Entry, Head, Leader, Step, TraceEvent, TraceKind, Vote};
 use results::{FaultEvent, FaultOp};
 use serde_json::json;
 
 use super::cases::CASES;
+use super::elections::account;
 use super::reached::{Outcome, disruptive_rejoin, figure_8};
 use super::record::Record;
 
@@ -36,6 +37,27 @@ fn an_ordinary_failover_reaches_no_situation() {
     for case in CASES {
         assert!((case.reached)(&record).is_err(), "{}", case.id);
     }
+}
+
+#[test]
+fn a_stall_names_the_candidates_their_logs_and_the_free_voters_that_refused() {
+    let mut record = healthy();
+    lead(&mut record, &["n2"], 2, (2, 2));
+    for node in ["n1", "n3"] {
+        let (cand, granted, pre) = ("n1".into(), true, false);
+        trace(
+            &mut record,
+            node,
+            3,
+            Vote { cand, granted, pre, cand_last_term: 0, cand_last_idx: 0 },
+        );
+    }
+    trace(&mut record, "n2", 3, Step { role: "follower".into(), reason: String::new() });
+
+    let told = account(&record, &[1, 2, 3], &(0..=99));
+    let expected = "n1, whose log ends at index 1 of term 1, asked for votes, and n2 refused; \
+                    n2, whose log ends at index 2 of term 2, began no campaign; n3,";
+    assert!(told.starts_with(expected), "{told}");
 }
 
 #[test]
