@@ -77,9 +77,9 @@ macro_rules! table {
                 [$($($phrase,)*)*][self as usize]
             }
 
-            /// The event without which none of its rules is checked.
-            pub const fn event(self) -> &'static str {
-                [$($($event,)*)*][self as usize]
+            /// Its rules are checked only in traces that have one of these events.
+            pub fn events(self) -> impl Iterator<Item = &'static str> {
+                [$($($event,)*)*][self as usize].split(' ')
             }
         }
 
@@ -230,7 +230,7 @@ table! {
     }
 
     StateMachineSafety "state-machine-safety": "no two nodes apply different entries at one index, and each applies them in order and without holes" {
-        SameCommitted "committed entries", "commit" {
+        SameCommitted "committed entries", "commit apply" {
             /// Different entries are applied or committed at one index.
             DifferentApplied "different-entries": Damage, STATE_MACHINE_SAFETY, [EventLog Observed StateLines Facts];
         }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use protocol::state::Quorums;
 
 use super::kind::Input;
+use crate::invariants::table::Clause;
 
 /// The guarantees of a run's traces. The default describes nodes that trace themselves.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -50,6 +51,11 @@ impl Supply {
     pub fn has(&self, event: &str) -> bool {
         self.events.as_ref().is_none_or(|events| events.contains(event))
             && !(self.is_early(event) && matches!(event, "hard" | "synced"))
+    }
+
+    /// Whether these traces have what some rule of the clause needs.
+    pub(crate) fn can_show(&self, clause: Clause) -> bool {
+        clause.is_shown_by(self.input()) && clause.events().any(|event| self.has(event))
     }
 
     pub(crate) fn lacks_events(&self) -> bool {

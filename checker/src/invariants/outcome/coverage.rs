@@ -67,9 +67,7 @@ impl Coverage {
         let stands = match outcome {
             Outcome::Valid => clauses.any(|it| self.0.contains(&it)),
             Outcome::Unknown { .. } => {
-                let may_be_shown =
-                    |it: Clause| it.is_shown_by(supply.input()) && supply.has(it.event());
-                clauses.any(|it| self.0.contains(&it) || may_be_shown(it))
+                clauses.any(|it| self.0.contains(&it) || supply.can_show(it))
             }
             _ => true,
         };

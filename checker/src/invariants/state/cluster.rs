@@ -245,7 +245,7 @@ impl Cluster {
     pub fn coverage(&self) -> Coverage {
         use Clause::*;
 
-        let Cluster { supply, emitted, input, .. } = self;
+        let Cluster { supply, emitted, .. } = self;
         let has_evidence = |clause: &Clause| match clause {
             VoteSurvives | VoteDurable => !supply.is_early("vote"),
             HardState | TermSurvives => emitted.hard,
@@ -254,7 +254,7 @@ impl Cluster {
             ReadApplied => emitted.apply,
             _ => true,
         };
-        let is_shown = |clause: &Clause| clause.is_shown_by(*input) && supply.has(clause.event());
+        let is_shown = |clause: &Clause| supply.can_show(*clause);
         Coverage::of(Clause::ALL.iter().copied().filter(is_shown).filter(has_evidence))
     }
 

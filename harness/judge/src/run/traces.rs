@@ -266,7 +266,11 @@ fn of_groups(
             violated.iter().filter(|(_, it)| it.finding.invariant == result.invariant)
         {
             let evidence = evidence(found, &stories.remove(&rule(found)).unwrap_or_default());
-            let evidence = Evidence { wrong_step: step.clone(), ..evidence };
+            // The node at which damage shows may be innocent.
+            let evidence = match found.violation.as_ref().is_some_and(Violation::is_damage) {
+                true => Evidence { onset_ns: step.as_ref().map(|it| it.time_ns), ..evidence },
+                false => Evidence { wrong_step: step.clone(), ..evidence },
+            };
             all.extend(found.violation.as_ref().map(|it| finding(name, it, evidence)));
         }
 

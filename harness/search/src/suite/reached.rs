@@ -648,9 +648,12 @@ pub(crate) fn compacted_vote(record: &Record) -> Reached {
     }
 
     let end = |node| record.at(node, *period.end()).end();
-    let is_wrong =
-        |node| end(node) <= end(3) && elections::refusals(record, node, 3, &period) >= REFUSALS_MIN;
-    require([2, 5].into_iter().any(is_wrong), "the node with the empty log did not win")?;
+    let is_up_to_date = [2, 5].into_iter().all(|node| end(node) <= end(3));
+    let refuses = |node| elections::refusals(record, node, 3, &period) >= REFUSALS_MIN;
+    require(
+        is_up_to_date && [2, 5].into_iter().any(refuses),
+        "the node with the empty log did not win",
+    )?;
     let account = elections::account(record, &[3, 2, 5], &period);
     let evidence = format!(
         "{own} had only the snapshot at index {index}, and lost to no newer log: {account}"
