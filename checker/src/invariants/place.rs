@@ -4,14 +4,14 @@ use protocol::NodeId;
 use protocol::trace::Head;
 use rustc_hash::FxHashMap;
 
-use crate::invariants::limits::NODES_MAX;
+use super::NODES_MAX;
 
 /// A node's bit position in node sets; below [`NODES_MAX`].
-pub(crate) type NodeIndex = usize;
+pub(super) type NodeIndex = usize;
 
 /// The position of an event in its node's trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(crate) struct Place {
+pub(super) struct Place {
     pub node: u8,
     pub incarnation: u32,
     pub seq: u64,
@@ -30,7 +30,7 @@ impl Place {
 
 /// Assigns an index to each node that traces or is listed as a voter.
 #[derive(Debug, Default)]
-pub(crate) struct Names {
+pub(super) struct Names {
     names: Vec<NodeId>,
     indexes: FxHashMap<NodeId, NodeIndex>,
 }

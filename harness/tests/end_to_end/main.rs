@@ -88,6 +88,7 @@ mod secrets;
 mod shrinking;
 #[cfg(target_arch = "x86_64")]
 mod sites;
+mod situations;
 mod soak;
 #[cfg(target_arch = "x86_64")]
 mod sql;
@@ -106,7 +107,6 @@ mod transactions;
 #[cfg(target_arch = "x86_64")]
 mod unmodified;
 mod user_files;
-mod varied_cases;
 mod verdicts;
 mod viewer;
 #[cfg(target_arch = "x86_64")]

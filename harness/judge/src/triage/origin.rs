@@ -34,8 +34,7 @@ pub struct Origin {
     pub damped: Vec<String>,
     /// The case of the Raft suite that replaces its random faults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[serde(rename = "situation")]
-    pub case: Option<String>,
+    pub situation: Option<String>,
     /// If that case runs as in the suite, and is not varied: see [`CaseRun::attempt`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<u64>,
@@ -78,7 +77,7 @@ impl Origin {
             omitted: Vec::new(),
             stage: None,
             damped: Vec::new(),
-            case: None,
+            situation: None,
             attempt: None,
         }
     }
@@ -103,9 +102,9 @@ impl Origin {
             ..scenario.clone()
         };
 
-        match (self.case.clone(), self.attempt) {
+        match (self.situation.clone(), self.attempt) {
             (None, _) => {}
-            (case, None) => run.situation = case,
+            (situation, None) => run.situation = situation,
             (Some(id), attempt) => run.case = Some(CaseRun { id, attempt, group: None }),
         }
         self.stage.iter().for_each(|it| it.apply(&mut run));

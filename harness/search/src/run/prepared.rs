@@ -87,7 +87,7 @@ impl Prepared {
             syscalls_max: None,
         };
 
-        prepared.varied_case()?;
+        prepared.situation()?;
         prepared.case()?;
         Ok(prepared)
     }

@@ -81,10 +81,11 @@ impl Faults {
 
     fn is_drawn_restart(&self, pending: &PendingFault) -> bool {
         let restarts = match pending.kind.group {
-            // These may end in a restart.
-            Some(Group::Process | Group::Disk) => true,
+            Some(Group::Kill | Group::Restart | Group::Process | Group::Damage | Group::Disk) => {
+                true
+            }
             Some(Group::Membership) => self.plan.membership.is_some(),
-            Some(group) => group.restarts_nodes(),
+            Some(_) => false,
             // The operator's actions can do anything.
             None => true,
         };

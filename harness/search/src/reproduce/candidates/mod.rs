@@ -46,8 +46,7 @@ pub enum Tactic {
     Counterexample,
     History,
     Faults,
-    #[serde(rename = "situation")]
-    Case,
+    Situation,
     Random,
 }
 
@@ -57,7 +56,7 @@ impl Tactic {
             Tactic::Counterexample => "the keys and the time window of the counterexample",
             Tactic::History => "the history up to the counterexample",
             Tactic::Faults => "the history's fault schedule with generated operations",
-            Tactic::Case => "a case of the Raft suite",
+            Tactic::Situation => "a case of the Raft suite",
             Tactic::Random => "an ordinary run of a soak",
         }
     }

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use cluster::manifest::Manifest;
 use cluster::nemesis::needs::Need;
 use judge::Suspicion;
-use judge::causes::earliest;
 use judge::signature::START;
 use judge::triage::finding::StoredFinding;
 use judge::{OK_UNDER_FAULTS, signature};
@@ -276,21 +275,23 @@ fn hang_of(check: &Check) -> Option<String> {
 
 /// The reason of the first check with the run's verdict, or of the first harness failure.
 fn reason(verdict: &RunVerdict) -> String {
-    match verdict.verdict {
-        Overall::Violation => return earliest(verdict).map_or_default(|it| it.reason),
-        Overall::Unknown => {}
+    let wanted = match verdict.verdict {
+        Overall::Violation => CheckVerdict::Violation,
+        Overall::Unknown => CheckVerdict::Unknown,
         Overall::Valid => return String::new(),
         Overall::HarnessFailure => {
             let failure = verdict.harness_failures.first();
             return failure
                 .map_or(String::new(), |it| format!("while {}: {}", it.during, it.reason));
         }
-    }
-
+    };
     // A breach of the node contract may be the cause of every other undecided check.
-    let checks = || verdict.checks.iter().filter(|check| check.verdict == CheckVerdict::Unknown);
+    let checks = || verdict.checks.iter().filter(|check| check.verdict == wanted);
     let breach = checks().find(|check| check.name == "node-contract");
-    let first = breach.or_else(|| checks().min_by_key(|it| hang_of(it).is_none()));
+    let first = match wanted {
+        CheckVerdict::Unknown => breach.or_else(|| checks().min_by_key(|it| hang_of(it).is_none())),
+        _ => checks().next(),
+    };
     first.map_or(String::new(), |check| check.reason.clone())
 }
 
