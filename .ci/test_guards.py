@@ -145,6 +145,18 @@ class Pages(Checkout):
             self.write(PAGE, fenced("sh", command))
             self.assertEqual(len(self.follow()), failures, command)
 
+    def test_only_a_busy_machine_excuses_an_open_row(self):
+        for reason, failed, is_excused in ("too busy", 0, True), ("too busy", 1, False), ("no probes", 0, False):
+            report = f"inconclusive stay-down: {reason}; system.toml: 18 pass, {failed} fail, 38 skipped, 1 inconclusive"
+            self.write("whitewater", f"#!/bin/sh\necho '{report}'; exit 3\n").chmod(0o755)
+            self.write(PAGE, fenced("sh", f"{CI}/conform ./whitewater"))
+            with redirect_stdout(io.StringIO()) as printed:
+                differences = self.follow()
+            self.assertEqual((not differences, "SKIPPED" in printed.getvalue()), (is_excused, is_excused), report)
+
+    def test_a_page_without_commands(self):
+        self.refuses("no command", fenced("text"), "<!-- ci skip: it is slow -->\n" + fenced("sh"))
+
     def test_another_name_for_the_shell(self):
         self.refuses("put commands", *map(fenced, ["bash", "Bash", "shell", "zsh"]))
 

@@ -192,13 +192,14 @@ def check(block: Block, shell: Shell, verbose: bool) -> Iterator[str]:
 
         code, output = shell.run(text)
         expected, violated = violations(command.shown), shell.newly_violated() | violations(output)
-        if verbose:
-            print(output)
+        print(output if verbose else "".join(re.findall(r"(?m)^SKIPPED .*\n", output)), end="")
         if str(code) not in codes.split("|") or not expected <= violated:
             yield f"{output}\n`{text}` must exit with {codes} and violate {sorted(expected)}, but gave {code} and {sorted(violated)}"
 
 
 def follow(page: Path, shell: Shell, verbose: bool) -> Iterator[str]:
+    if not runnable(page):
+        raise SystemExit(f"{page} has no command to run")
     for block in blocks(page):
         if why := block.said("skip"):
             print(f"line {block.line} is not run: {why[0]}")
