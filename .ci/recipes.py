@@ -23,7 +23,7 @@ def insert(path: Path, pattern: str, text: str) -> None:
 
 def main() -> int:
     page = (ROOT / "docs/internals/extending.md").read_text()
-    fault, rule, name = map(textwrap.dedent, re.findall(r"```rust\n(.*?) *```", page, re.DOTALL))
+    fault, row, check = map(textwrap.dedent, re.findall(r"```rust\n(.*?) *```", page, re.DOTALL))
     # The copy keeps the files' times and the profile of .ci/run, so only the changed crates and their dependants are checked.
     target = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
     with tempfile.TemporaryDirectory() as folder:
@@ -33,10 +33,8 @@ def main() -> int:
             shutil.copy2(ROOT / file, copy / file, follow_symlinks=False)
         insert(copy / "harness/cluster/src/nemesis/kinds/pause.rs", r" KINDS: .* = &\[", fault)
         invariants = copy / "checker/src/invariants"
-        (invariants / "own_term_entries.rs").write_text(rule)
-        insert(invariants / "mod.rs", r"^mod node_state;", "mod own_term_entries;")
-        insert(invariants / "mod.rs", r"^rules! \{", "own_term_entries: OwnTermEntries,")
-        insert(invariants / "finding.rs", r"^invariants! \{", name)
+        insert(invariants / "table.rs", r"^ +LeaderLog .* \{", row)
+        insert(invariants / "rules/leader_append_only.rs", r"fn before\(.* \{", check)
         return subprocess.call(["cargo", "check", "--quiet", "--workspace", "--profile", "ci", "--target-dir", str(target)], cwd=copy)
 
 

@@ -47,6 +47,20 @@ pub struct Span {
     pub to: u64,
     /// `term 4`, `killed` or `stopped`.
     pub what: String,
+    /// The term of a leadership.
+    #[serde(skip)]
+    pub term: Option<u64>,
+}
+
+impl Span {
+    pub(crate) fn outage(from: u64, to: u64, what: &str) -> Span {
+        Span { from, to, what: what.to_owned(), term: None }
+    }
+
+    /// A leadership that begins at this time.
+    fn leadership(time: u64, term: u64) -> Span {
+        Span { from: time, to: time, what: format!("term {term}"), term: Some(term) }
+    }
 }
 
 /// The leaderships and outages of a node.
@@ -87,7 +101,7 @@ pub fn of_run(run: &RunDir, manifest: &RunManifest, end: u64) -> Activity {
             let is_hit = fault.effective && fault.targets.iter().any(|node| node == id.as_str());
             let exit = clock.exit_in(id, &(fault.from * 1_000..=fault.to.saturating_mul(1_000)));
             let from = exit.filter(|_| what == "killed").map_or(fault.from, |ns| ns / 1_000);
-            is_hit.then(|| Span { from, to: fault.to, what: what.to_owned() })
+            is_hit.then(|| Span::outage(from, fault.to, what))
         };
         Node {
             name: id.as_str().to_owned(),
@@ -194,10 +208,7 @@ fn observed_leaderships(lines: impl Iterator<Item = (u64, Vec<u8>)>) -> impl Ite
                 *is_open = fact.role.as_deref() != Some("follower");
             }
             None if fact.ev == "leader" => {
-                terms.insert(
-                    term,
-                    (Span { from: time, to: time, what: format!("term {term}") }, true),
-                );
+                terms.insert(term, (Span::leadership(time, term), true));
             }
             _ => {}
         }
@@ -219,8 +230,7 @@ fn traced_leaderships(lines: impl Iterator<Item = (u64, Vec<u8>)>, spans: &mut V
         let Ok(event) = serde_json::from_slice::<Json>(&line) else { continue };
         match event["ev"].as_str() {
             Some("leader") => {
-                let what = format!("term {}", event["term"]);
-                leads = Some(Span { from: time, to: time, what });
+                leads = event["term"].as_u64().map(|term| Span::leadership(time, term))
             }
             Some("step") if event["role"] != "leader" => {
                 spans.extend(leads.take().map(|span| Span { to: time.max(span.from), ..span }));
@@ -241,16 +251,17 @@ fn sampled_leaderships(run: &RunDir, end: u64) -> BTreeMap<String, Vec<Span>> {
     let lines = text.split(|&byte| byte == b'\n');
     for record in lines.filter_map(|line| serde_json::from_slice::<StatusRecord>(line).ok()) {
         let (node, time) = (record.node.as_str().to_owned(), record.time / 1_000);
-        let what = format!("term {}", record.term);
         let is_same = |(span, incarnation): &(Span, u32)| {
-            record.role == "leader" && span.what == what && *incarnation == record.incarnation
+            record.role == "leader"
+                && span.term == Some(record.term)
+                && *incarnation == record.incarnation
         };
         match open.get_mut(&node) {
             Some(known) if is_same(known) => known.0.to = time,
             _ => {
                 leads.entry(node.clone()).or_default().extend(open.remove(&node).map(|it| it.0));
                 if record.role == "leader" {
-                    let span = Span { from: time, to: time, what };
+                    let span = Span::leadership(time, record.term);
                     open.insert(node, (span, record.incarnation));
                 }
             }

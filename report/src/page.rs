@@ -160,7 +160,7 @@ pub fn of_run(
     if !is_partial {
         let first = page.told.first();
         page.finding_time =
-            first.and_then(|it| it.story.time.or_else(|| Subject::onset_of(run, &it.check)));
+            first.and_then(|it| it.story.time.or_else(|| Subject::origin_of(run, &it.check)));
         page.sequence = page.sequence(run, manifest);
     }
     page.render().into_string()
@@ -246,8 +246,11 @@ fn rank(verdict: &RunVerdict, check: &Check) -> usize {
     listed.map(Json::as_str).position(|it| it == Some(&own)).unwrap_or(usize::MAX)
 }
 
-/// The time of a finding's first symptom. One without a time comes last.
+/// The time of a finding's wrong step or first symptom. One without a time comes last.
 fn onset(run: &RunDir, check: &Check) -> u64 {
+    if let Some(step) = Evidence::of(check).wrong_step {
+        return step.time_ns;
+    }
     match FindingRecord::of(check) {
         Some(finding) => finding.onset_ns.unwrap_or(u64::MAX),
         None => Subject::of(run, check).onset,

@@ -65,7 +65,7 @@ impl Page<'_> {
                 };
                 let to = lifetimes.peek().map_or(end, |(_, start, _)| start / 1_000);
                 if from < to && !node.outages.iter().any(|it| (it.from..=it.to).contains(&from)) {
-                    node.outages.push(Span { from, to, what: "down".to_owned() });
+                    node.outages.push(Span::outage(from, to, "down"));
                 }
             }
         }

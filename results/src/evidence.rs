@@ -11,7 +11,7 @@ mod findings;
 mod times;
 mod wording;
 
-pub use fields::{Basis, Budget, Call, EventPlace, Evidence, Omitted, Record};
+pub use fields::{Basis, Budget, Call, EventPlace, Evidence, Omitted, Record, WrongStep};
 pub use findings::{Examined, FindingRecord, Repeats};
 pub(crate) use times::line_times;
 pub use times::{cited_events, event_times};

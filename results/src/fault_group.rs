@@ -1,114 +1,61 @@
 //! Fault groups. A fault's name consists of its group and its shape: `partition-bridge` belongs to
 //! `partition`.
 
-/// A group of faults.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Group {
-    /// Nodes are killed and restarted.
-    Kill,
-    /// A bit of a node's files flips while the node is down.
-    Damage,
-    /// Nodes are stopped and continued.
-    Pause,
-    /// Nodes cannot reach each other.
-    Partition,
-    /// Messages between nodes are lost.
-    Drop,
-    /// Messages between nodes are delayed.
-    Delay,
-    /// Messages between nodes arrive twice in a row.
-    Duplicate,
-    /// Messages between nodes are reordered.
-    Reorder,
-    /// Messages between nodes arrive again later.
-    Replay,
-    /// Messages between clients and nodes are delayed, lost or duplicated.
-    ClientLinks,
-    /// Clocks jump or run at a wrong rate.
-    Clock,
-    /// The leader is asked to transfer leadership.
-    Transfer,
-    /// The members of the cluster change.
-    Membership,
-    /// Writes and syncs fail or stall.
-    Disk,
-    /// Connections between nodes are reset, half-open, throttled, fragmented or corrupted.
-    Tcp,
-    /// Nodes restart after SIGTERM, or with another data directory.
-    Restart,
-    /// Nodes restart with another version.
-    Upgrade,
-    /// One process of a node is killed or stopped.
-    Process,
-    /// The messages that nodes need to decide are held until the global stabilisation time (GST).
-    Adversary,
-    /// Partitions separate each Byzantine node from its twin.
-    Twins,
-    /// Byzantine nodes alter their messages.
-    Lie,
-    /// Public keys are substituted in key exchanges between nodes.
-    Mitm,
-    /// One thread is held at a site while the rest of its node runs.
-    Stall,
+use crate::named::named;
+
+named! {
+    /// A group of faults. Its name is the value for `--faults`, and the prefix of its faults' names.
+    Group {
+        /// Nodes are killed and restarted.
+        Kill "kill",
+        /// A bit of a node's files flips while the node is down.
+        Damage "damage",
+        /// Nodes are stopped and continued.
+        Pause "pause",
+        /// Nodes cannot reach each other.
+        Partition "partition",
+        /// Messages between nodes are lost.
+        Drop "drop",
+        /// Messages between nodes are delayed.
+        Delay "delay",
+        /// Messages between nodes arrive twice in a row.
+        Duplicate "duplicate",
+        /// Messages between nodes are reordered.
+        Reorder "reorder",
+        /// Messages between nodes arrive again later.
+        Replay "replay",
+        /// Messages between clients and nodes are delayed, lost or duplicated.
+        ClientLinks "client-links",
+        /// Clocks jump or run at a wrong rate.
+        Clock "clock",
+        /// The leader is asked to transfer leadership.
+        Transfer "transfer",
+        /// The members of the cluster change.
+        Membership "membership",
+        /// Writes and syncs fail or stall.
+        Disk "disk",
+        /// Connections between nodes are reset, half-open, throttled, fragmented or corrupted.
+        Tcp "tcp",
+        /// Nodes restart after SIGTERM, or with another data directory.
+        Restart "restart",
+        /// Nodes restart with another version.
+        Upgrade "upgrade",
+        /// One process of a node is killed or stopped.
+        Process "process",
+        /// The messages that nodes need to decide are held until the global stabilisation time (GST).
+        Adversary "adversary",
+        /// Partitions separate each Byzantine node from its twin.
+        Twins "twins",
+        /// Byzantine nodes alter their messages.
+        Lie "lie",
+        /// Public keys are substituted in key exchanges between nodes.
+        Mitm "mitm",
+        /// One thread is held at a site while the rest of its node runs.
+        Stall "stall",
+    }
 }
 
 impl Group {
-    /// All groups, in display order.
-    pub const ALL: &[Group] = &[
-        Group::Kill,
-        Group::Damage,
-        Group::Pause,
-        Group::Partition,
-        Group::Drop,
-        Group::Delay,
-        Group::Duplicate,
-        Group::Reorder,
-        Group::Replay,
-        Group::ClientLinks,
-        Group::Clock,
-        Group::Transfer,
-        Group::Membership,
-        Group::Disk,
-        Group::Tcp,
-        Group::Restart,
-        Group::Upgrade,
-        Group::Process,
-        Group::Adversary,
-        Group::Twins,
-        Group::Lie,
-        Group::Mitm,
-        Group::Stall,
-    ];
-
-    /// The value for `--faults`, and the prefix of the names of its faults.
-    pub const fn name(self) -> &'static str {
-        match self {
-            Group::Kill => "kill",
-            Group::Damage => "damage",
-            Group::Pause => "pause",
-            Group::Partition => "partition",
-            Group::Drop => "drop",
-            Group::Delay => "delay",
-            Group::Duplicate => "duplicate",
-            Group::Reorder => "reorder",
-            Group::Replay => "replay",
-            Group::ClientLinks => "client-links",
-            Group::Clock => "clock",
-            Group::Transfer => "transfer",
-            Group::Membership => "membership",
-            Group::Disk => "disk",
-            Group::Tcp => "tcp",
-            Group::Restart => "restart",
-            Group::Upgrade => "upgrade",
-            Group::Process => "process",
-            Group::Adversary => "adversary",
-            Group::Twins => "twins",
-            Group::Lie => "lie",
-            Group::Mitm => "mitm",
-            Group::Stall => "stall",
-        }
-    }
-
     /// The group of a fault name; `None` if this version does not know it.
     pub fn of_fault(fault: &str) -> Option<Group> {
         let is_of = |group: &Group| {
@@ -116,6 +63,32 @@ impl Group {
             shape.is_some_and(|shape| shape.is_empty() || shape.starts_with('-'))
         };
         Group::ALL.iter().copied().find(is_of)
+    }
+
+    /// Whether each of its faults ends a node's processes, and starts them again.
+    pub const fn restarts_nodes(self) -> bool {
+        match self {
+            Group::Kill | Group::Damage | Group::Restart | Group::Upgrade => true,
+            Group::Pause
+            | Group::Partition
+            | Group::Drop
+            | Group::Delay
+            | Group::Duplicate
+            | Group::Reorder
+            | Group::Replay
+            | Group::ClientLinks
+            | Group::Clock
+            | Group::Transfer
+            | Group::Membership
+            | Group::Disk
+            | Group::Tcp
+            | Group::Process
+            | Group::Adversary
+            | Group::Twins
+            | Group::Lie
+            | Group::Mitm
+            | Group::Stall => false,
+        }
     }
 
     /// Whether its faults act on messages, of nodes or of clients.

@@ -60,6 +60,7 @@ pub mod window;
 mod error;
 mod json_file;
 mod lines;
+mod named;
 mod shown;
 mod time_scan;
 mod toml_file;

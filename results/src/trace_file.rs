@@ -23,7 +23,7 @@ mod shown;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
 
-use checker::invariants::{Finding, Story, TraceItem, Witness};
+use checker::invariants::{Finding, NearbyEvents, TraceItem, Witness};
 use protocol::NodeId;
 use protocol::trace::{Fact, TraceEvent, TraceKind};
 
@@ -57,8 +57,8 @@ pub(crate) fn stories_until(
     findings: &[Finding],
     should_stop: &dyn Fn() -> bool,
 ) -> Result<Vec<Vec<Witness>>, Error> {
-    let mut stories: Vec<Option<Story>> =
-        findings.iter().map(|finding| Story::of(&finding.outcome)).collect();
+    let mut stories: Vec<Option<NearbyEvents>> =
+        findings.iter().map(|finding| NearbyEvents::of(&finding.outcome)).collect();
     if stories.iter().any(Option::is_some) {
         let supply = assessment::supply(Observed::read(run, manifest)?.as_ref(), manifest);
         read_to_ends(run, manifest, supply.is_partial(), should_stop, &mut |item, fact| {
@@ -67,7 +67,7 @@ pub(crate) fn stories_until(
             }
         })?;
     }
-    Ok(stories.into_iter().map(|story| story.map_or(Vec::new(), Story::finish)).collect())
+    Ok(stories.into_iter().map(|story| story.map_or(Vec::new(), NearbyEvents::finish)).collect())
 }
 
 /// Streams the correct nodes' traces to `push`, each up to its limit in [`TraceEnds`].

@@ -4,14 +4,14 @@ use protocol::NodeId;
 use protocol::trace::Head;
 use rustc_hash::FxHashMap;
 
-use super::NODES_MAX;
+use crate::invariants::limits::NODES_MAX;
 
 /// A node's bit position in node sets; below [`NODES_MAX`].
-pub(super) type NodeIndex = usize;
+pub(crate) type NodeIndex = usize;
 
 /// The position of an event in its node's trace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(super) struct Place {
+pub(crate) struct Place {
     pub node: u8,
     pub incarnation: u32,
     pub seq: u64,
@@ -30,7 +30,7 @@ impl Place {
 
 /// Assigns an index to each node that traces or is listed as a voter.
 #[derive(Debug, Default)]
-pub(super) struct Names {
+pub(crate) struct Names {
     names: Vec<NodeId>,
     indexes: FxHashMap<NodeId, NodeIndex>,
 }

@@ -155,9 +155,9 @@ fn between(since: i64, until: i64) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::TraceItem;
-    use super::super::testing::{Nodes, concatenated};
     use super::*;
+    use crate::invariants::TraceItem;
+    use crate::invariants::tests::testing::{Nodes, concatenated};
 
     /// n1 leads term 1 for 40 ms and restarts; n2 leads term 2 and has committed nothing.
     fn nodes() -> Nodes {

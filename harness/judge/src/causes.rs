@@ -95,6 +95,12 @@ pub fn causes(verdict: &RunVerdict) -> Vec<Finding> {
     all
 }
 
+/// The check that names a run: of its first cause, or else of its first finding.
+pub fn earliest(verdict: &RunVerdict) -> Option<Check> {
+    let first = |all: Vec<Finding>| all.into_iter().next();
+    first(every_cause(verdict)).or_else(|| first(every_finding(verdict))).map(|it| it.check)
+}
+
 /// Like [`causes`], with a finding for each key, object, exit or alarm.
 pub fn every_cause(verdict: &RunVerdict) -> Vec<Finding> {
     let mut all = every_finding(verdict);
@@ -105,12 +111,14 @@ pub fn every_cause(verdict: &RunVerdict) -> Vec<Finding> {
     // come at any time, so no order is known.
     let is_timed = all.iter().all(|it| it.onset_ns.is_some() || !it.signature.is_message());
 
-    // The most specific leads among findings of one moment, and among those without times.
+    // Among findings of one moment, a wrong step precedes its damage. Otherwise the most specific
+    // leads, as among those without times.
     let before_exit = verdict.stats.get(BEFORE_EXIT).and_then(Json::as_str);
     all.sort_by_cached_key(|it| {
         let began = is_timed.then(|| beginning(it, &exits));
         let line = it.onset_line.filter(|_| is_timed).unwrap_or(u64::MAX);
-        (began, Some(it.check.name.as_str()) != before_exit, it.signature.rank(), line)
+        let is_step = is_timed && it.is_single_step();
+        (began, !is_step, Some(it.check.name.as_str()) != before_exit, it.signature.rank(), line)
     });
     all
 }
@@ -118,7 +126,7 @@ pub fn every_cause(verdict: &RunVerdict) -> Vec<Finding> {
 /// The time by which a finding is ordered. An alarm just before an exit is part of that crash, and
 /// must not displace it.
 fn beginning(finding: &Finding, exits: &[Finding]) -> u64 {
-    let Some(onset) = finding.onset_ns else { return u64::MAX };
+    let Some(onset) = finding.origin_ns() else { return u64::MAX };
     if finding.check.name != LOG_ALARMS {
         return onset;
     }
@@ -177,6 +185,8 @@ impl Signature {
 
 #[cfg(test)]
 mod tests {
+    use results::evidence::{Evidence, WrongStep};
+
     use super::*;
 
     #[test]
@@ -200,6 +210,28 @@ mod tests {
             RunVerdict::new("x", expected.into_iter().rev().map(check).collect(), Vec::new());
         let order = Vec::from_iter(causes(&verdict).iter().map(|it| it.signature.to_string()));
         assert_eq!(order, expected.map(|(signature, _)| signature));
+    }
+
+    #[test]
+    fn a_wrong_step_orders_its_finding_and_precedes_damage_of_the_same_time() {
+        let check = |(name, anomaly, time_ns, onset_ns): (&str, &str, u64, u64)| {
+            let wrong_step = Some(WrongStep { node: "n1".into(), time_ns });
+            let evidence =
+                Evidence { anomaly: Some(anomaly.into()), wrong_step, ..Evidence::default() };
+            let found = Finding::of_anomaly(name, anomaly, evidence);
+            Finding { onset_ns: Some(onset_ns), ..found }.alone(Examined::Whole).store()
+        };
+        let expected = [
+            ("durable-before-sent", "vote-request", 1, 9),
+            ("commit-safety", "older-term", 2, 2),
+            ("election-safety", "two-leaders", 2, 2),
+        ];
+
+        let verdict =
+            RunVerdict::new("x", expected.into_iter().rev().map(check).collect(), Vec::new());
+        let order = Vec::from_iter(causes(&verdict).into_iter().map(|it| it.check.name));
+        assert_eq!(order, expected.map(|(name, ..)| name));
+        assert_eq!(earliest(&verdict).unwrap().reason, "vote-request");
     }
 
     #[test]

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut};
 
+use checker::invariants::Rule;
 use protocol::NodeId;
 pub use results::evidence::Examined;
 use results::evidence::{Evidence, FindingRecord, Omitted, Repeats, Wording};
@@ -136,6 +137,21 @@ impl Finding {
             true => pattern.check() == self.check.name,
             false => self.aliases.iter().chain([&self.signature]).any(|it| pattern.matches(it)),
         }
+    }
+
+    /// The time of its wrong step, or else of its first symptom.
+    pub fn origin_ns(&self) -> Option<u64> {
+        self.evidence.wrong_step.as_ref().map(|it| it.time_ns).or(self.onset_ns)
+    }
+
+    /// Whether its rule concerns a single step of Raft, and not the damage that follows.
+    pub(crate) fn is_single_step(&self) -> bool {
+        let Evidence { anomaly, circumstance, .. } = &self.evidence;
+        let is_own = |rule: &&Rule| {
+            (rule.invariant().name(), rule.name(), rule.refinement())
+                == (&self.check.name, anomaly.as_deref().unwrap_or(""), circumstance.as_deref())
+        };
+        Rule::ALL.iter().find(is_own).is_some_and(|rule| !rule.is_damage())
     }
 
     /// Its place in the history: the line of its onset, or else the last line that it cites.

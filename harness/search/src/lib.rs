@@ -22,6 +22,6 @@ pub mod reproduce;
 pub mod run;
 pub mod score;
 pub mod shrink;
-pub mod situations;
 pub mod soak;
+pub mod suite;
 pub mod tradeoff;

@@ -344,7 +344,7 @@ fn describe_miss(page: &mut Page, reproduction: &Reproduction, outcome: &Outcome
         (true, "reached", "these cases of the Raft suite"),
         (false, "tried", "these cases, but no trace shows that they were reached"),
     ] {
-        let cases = outcome.situations.iter().filter(|(_, it)| **it == is_reached);
+        let cases = outcome.cases.iter().filter(|(_, it)| **it == is_reached);
         let ids = Vec::from_iter(cases.map(|(id, _)| id.as_str()));
         if !ids.is_empty() {
             page.item(0, (BOLD, label), TEXT_AT, &format!("{text}: {}", ids.join(", ")));
@@ -394,7 +394,7 @@ fn print_outcome(reproduction: &Reproduction, outcome: &Outcome, verbose: bool) 
         ),
     };
     page.item(0, (BOLD, "result"), TEXT_AT, &text);
-    let case = hit.situation.as_ref().map_or_default(|id| format!(": {id}"));
+    let case = hit.case.as_ref().map_or_default(|id| format!(": {id}"));
     page.item(0, (BOLD, "found by"), TEXT_AT, &format!("{}{case}", hit.tactic.summary()));
     if hit.relation == Relation::Unrelated {
         describe_miss(&mut page, reproduction, outcome);
@@ -413,7 +413,7 @@ fn as_json(reproduction: &Reproduction, outcome: &Outcome, took: Duration, cpu: 
         "faults": candidates.faults.len(),
         "outages": candidates.outages.len(),
         "leaders": candidates.leaders.source,
-        "situations": outcome.situations,
+        "situations": outcome.cases,
         "untranslated": reproduction.untranslated,
         "runs": outcome.runs,
         "inconclusive": outcome.inconclusive,
@@ -428,7 +428,7 @@ fn as_json(reproduction: &Reproduction, outcome: &Outcome, took: Duration, cpu: 
         "known_runs": outcome.known,
         "found": hit.map(|hit| &hit.found),
         "tactic": hit.map(|hit| hit.tactic),
-        "situation": hit.and_then(|hit| hit.situation.as_ref()),
+        "situation": hit.and_then(|hit| hit.case.as_ref()),
         "scenario": null,
         "run": hit.map(|hit| hit.run.id()),
         "directory": hit.map(|hit| hit.run.path()),

@@ -1,6 +1,7 @@
 //! A table of verdicts, one row per run or history. The path comes last and is never wrapped.
 
 use clap::builder::styling::Style;
+use judge::causes::earliest;
 use results::{CheckVerdict, Overall, RunVerdict};
 use serde_json::Value as Json;
 
@@ -78,9 +79,11 @@ fn reason(row: &Row<'_>) -> String {
             return if has_line { format!("line {rest}") } else { rest.to_owned() };
         }
     };
-    let wanted = match verdict.verdict {
-        Overall::Violation => CheckVerdict::Violation,
-        Overall::Unknown => CheckVerdict::Unknown,
+    let check = match verdict.verdict {
+        Overall::Violation => earliest(verdict),
+        Overall::Unknown => {
+            verdict.checks.iter().find(|it| it.verdict == CheckVerdict::Unknown).cloned()
+        }
         Overall::Valid => {
             let caveats = verdict.caveats().map(str::to_owned);
             let limits = unchecked(verdict).into_iter();
@@ -97,7 +100,6 @@ fn reason(row: &Row<'_>) -> String {
             });
         }
     };
-    let check = verdict.checks.iter().find(|check| check.verdict == wanted);
     check.map_or(String::new(), |check| format!("{}: {}", check.label(), check.reason))
 }
 

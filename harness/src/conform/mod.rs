@@ -16,7 +16,7 @@ use results::PartialSettings;
 use search::executor::frontend::{Frontend, usage};
 use search::executor::interrupts::Interrupts;
 use search::run::UsageError;
-use search::situations::cases;
+use search::suite::cases;
 use tokio::runtime::Handle;
 
 pub use report::{Report, Row, Status};

@@ -88,7 +88,6 @@ mod secrets;
 mod shrinking;
 #[cfg(target_arch = "x86_64")]
 mod sites;
-mod situations;
 mod soak;
 #[cfg(target_arch = "x86_64")]
 mod sql;
@@ -107,6 +106,7 @@ mod transactions;
 #[cfg(target_arch = "x86_64")]
 mod unmodified;
 mod user_files;
+mod varied_cases;
 mod verdicts;
 mod viewer;
 #[cfg(target_arch = "x86_64")]

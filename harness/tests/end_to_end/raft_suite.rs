@@ -272,3 +272,19 @@ fn a_leader_event_with_only_its_term_suffices_for_some_cases() {
         assert!(done.words().contains("or the trace event `append`"), "{done}");
     }
 }
+
+#[test]
+#[ignore = "second tier"]
+fn the_logs_open_at_the_snapshot_that_removed_an_entry() {
+    let scene = Scene::new("raft-suite-wrong-step");
+    let Some(system) = paper_raft(&scene, "") else { return };
+    let flags = "--case snapshot-prefix --env FLAW=snapshot-drops-log --out out --format json";
+    let report = scene.whitewater(&format!("conform {system} --raft {flags}")).expect(VIOLATION);
+    let report = report.json();
+    let run = report["rows"][0]["run_dir"].as_str().unwrap();
+
+    let screen = scene.whitewater(&format!("check {run}")).expect(VIOLATION).words();
+    assert!(screen.contains("Figure 13") && !screen.contains("AppendEntries"), "{screen}");
+    let logs = scene.whitewater(&format!("logs {run} --around finding --window 1ms"));
+    assert!(logs.words().contains(" trunc "), "{logs}");
+}

@@ -40,7 +40,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("harness/cluster/src", "* manifest host net system secrets programs observe nemesis"),
     ("harness/engine/src", "coordinator driver *"),
     ("harness/judge/src", "* triage"),
-    ("harness/search/src", "situations run pack *"),
+    ("harness/search/src", "suite run pack *"),
     ("harness/src", "browse debug exec conform cli *"),
 ];
 

@@ -211,7 +211,7 @@ impl<'a> Candidate<'a> {
         let starts = targets_as_ids.iter().flat_map(|it| records.clock.lifetimes(it));
         let restart = starts.map(|(_, start, _)| start).filter(|it| *it >= self.from).min();
         text += &match self.group {
-            Some(Group::Kill | Group::Damage | Group::Restart | Group::Upgrade) => {
+            Some(group) if group.restarts_nodes() => {
                 restart.map_or_default(|it| format!("; the restart is at {}", seconds(it)))
             }
             Some(Group::Pause) => format!(" (SIGSTOP) until {}", seconds(self.to)),

@@ -13,8 +13,7 @@ pub(super) struct Election<'a> {
     /// In nanoseconds.
     pub time: u64,
     pub node: &'a str,
-    /// Such as `term 4`.
-    term: &'a str,
+    term: u64,
     /// The winner of the election before it.
     pub previous: Option<&'a str>,
 }
@@ -27,11 +26,13 @@ pub(super) fn elections<'a>(records: &Records<'a>) -> Vec<Election<'a>> {
     all.sort_by_key(|(_, span)| span.from);
 
     let mut previous = None;
-    let elections = all.into_iter().map(|(node, span)| Election {
-        time: span.from * 1_000,
-        node: &node.name,
-        term: &span.what,
-        previous: previous.replace(node.name.as_str()),
+    let elections = all.into_iter().filter_map(|(node, span)| {
+        Some(Election {
+            time: span.from * 1_000,
+            node: &node.name,
+            term: span.term?,
+            previous: previous.replace(node.name.as_str()),
+        })
     });
     elections.collect()
 }
@@ -39,8 +40,7 @@ pub(super) fn elections<'a>(records: &Records<'a>) -> Vec<Election<'a>> {
 /// The last elections of an interval. That of the last cited term is included even if it comes later,
 /// because a wrong vote is evidence before it has elected anyone.
 pub(super) fn steps(all: &[Election<'_>], times: RangeInclusive<u64>, cited: &Cited) -> Vec<Step> {
-    let last_term = cited.last_term().map(|it| format!("term {it}"));
-    let outcome = all.iter().find(|it| Some(it.term) == last_term.as_deref());
+    let outcome = all.iter().find(|it| Some(it.term) == cited.last_term());
     let is_outcome = |it: &Election<'_>| {
         it.time > *times.end() && outcome.is_some_and(|own| own.time == it.time)
     };
@@ -49,11 +49,11 @@ pub(super) fn steps(all: &[Election<'_>], times: RangeInclusive<u64>, cited: &Ci
 
     let step = |Election { time, node, term, previous }: &Election<'_>| {
         let text = match previous {
-            Some(previous) if previous == node => format!("{node} is re-elected, for {term}"),
+            Some(previous) if previous == node => format!("{node} is re-elected, for term {term}"),
             Some(previous) => {
-                format!("{node} becomes the leader of {term}, in place of {previous}")
+                format!("{node} becomes the leader of term {term}, in place of {previous}")
             }
-            None => format!("{node} becomes the leader of {term}"),
+            None => format!("{node} becomes the leader of term {term}"),
         };
         Step::new(*time, [node], &text)
     };

@@ -210,7 +210,7 @@ fn quotation(check: &Check) -> Vec<String> {
 }
 
 impl Records<'_> {
-    /// The steps, the number of faults that they omit, and the time of the first symptom.
+    /// The steps, the number of faults that they omit, and the time of the wrong step or first symptom.
     fn steps(&self) -> (Vec<Step>, Option<usize>, Option<u64>) {
         let cited = traces::Cited::read(self);
         let mut steps = cited.steps(self);
@@ -252,7 +252,8 @@ impl Records<'_> {
         // A fault that is simultaneous with a step was triggered by it.
         let mut steps = Vec::from_iter(elections.into_iter().chain(steps).chain(faults));
         steps.sort_by_key(|it| (it.time, it.fault.is_some(), it.is_evidence));
-        (steps, other_faults, Some(onset))
+        let origin = self.evidence.wrong_step.as_ref().map_or(onset, |it| it.time_ns);
+        (steps, other_faults, Some(origin))
     }
 
     /// The exit, the alarm or the failed assertion that is the finding.

@@ -141,6 +141,8 @@ lenient! {
         pub around_places: Vec<Option<EventPlace>>,
         /// The indexes of the witnesses in `around`.
         pub events_in_around: Vec<usize>,
+        /// The event at which a node broke the rule. The other events may confirm that much later.
+        pub wrong_step: Option<WrongStep>,
         /// The log index that the violation concerns.
         pub index: Option<u64>,
         /// The protocol family that defines the property.
@@ -236,6 +238,15 @@ pub struct EventPlace {
     pub incarnation: u32,
     /// The event's number within the incarnation.
     pub seq: u64,
+}
+
+/// Where and when a node broke a rule of its protocol.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WrongStep {
+    /// The node.
+    pub node: NodeId,
+    /// The time, in nanoseconds of the run.
+    pub time_ns: u64,
 }
 
 /// An operation in parts, for display. Long values are abridged.
@@ -400,7 +411,7 @@ fn summary(Witness { node, what: claim, .. }: &Witness, action: Option<&Witness>
     }
 }
 
-fn place(event: &Witness) -> EventPlace {
+pub(super) fn place(event: &Witness) -> EventPlace {
     EventPlace { node: event.node.clone(), incarnation: event.incarnation, seq: event.seq }
 }
 

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 
+use checker::invariants::Witness;
 use protocol::NodeId;
 
-use super::fields::{EventPlace, Evidence};
+use super::fields::{EventPlace, Evidence, WrongStep, place};
 use crate::RunDir;
 use crate::marks::RunTimes;
 use crate::time_scan::{ALWAYS, time_of};
@@ -38,6 +39,13 @@ impl Evidence {
     /// The latest of [`Evidence::times`], at which the evidence was complete.
     pub fn last_time(&self, run: &RunDir) -> Option<u64> {
         self.times(run).into_iter().max()
+    }
+
+    /// Makes the latest of these events the wrong step.
+    pub fn blame(&mut self, run: &RunDir, events: &[Witness]) {
+        let times = event_times(&self.traces_in(run), &Vec::from_iter(events.iter().map(place)));
+        let latest = times.into_iter().max_by_key(|(_, time)| *time);
+        self.wrong_step = latest.map(|(place, time_ns)| WrongStep { node: place.node, time_ns });
     }
 
     /// When the evidence first proved a failure.

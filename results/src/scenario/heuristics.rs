@@ -11,30 +11,30 @@ mod set;
 pub use changes::{Change, Changes, each};
 pub use set::{Named, Set};
 
+use crate::named::named;
+
 /// The heuristics that are on.
 pub type Heuristics = Set<Heuristic>;
 /// The settings that each seed draws, because neither the user nor the system file has fixed them.
 pub type Open = Set<Drawn>;
 
-macro_rules! named {
-    ($(#[$doc:meta])* $type:ident { $($(#[$meaning:meta])* $variant:ident $name:literal,)* }) => {
-        $(#[$doc])*
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub enum $type { $($(#[$meaning])* $variant,)* }
-
+macro_rules! switches {
+    ($($type:ident),*) => {$(
         impl Named for $type {
-            const ALL: &[$type] = &[$($type::$variant,)*];
+            const ALL: &[$type] = $type::ALL;
 
             fn name(self) -> &'static str {
-                match self { $($type::$variant => $name,)* }
+                self.name()
             }
 
             fn position(self) -> u32 {
                 self as u32
             }
         }
-    };
+    )*};
 }
+
+switches!(Heuristic, Drawn);
 
 named! {
     /// A heuristic, with its name for `--heuristics`.
@@ -102,8 +102,8 @@ named! {
         Rounds "rounds",
         /// All of them do.
         OnlyRounds "only-rounds",
-        /// Some runs of a search take a case of the Raft suite: see `run::situation`.
-        Situations "situations",
+        /// Some runs of a search take a case of the Raft suite: see `run::case`.
+        Cases "situations",
     }
 }
 
@@ -150,7 +150,7 @@ impl Heuristic {
                 | RollingCrashes
                 | Rush
                 | Rounds
-                | Situations
+                | Cases
         )
     }
 

@@ -122,10 +122,12 @@ impl Subject {
         all
     }
 
-    /// The time of a violated check's first symptom. A check of the whole run, such as a
-    /// threshold, has the time of the last invocation.
-    pub fn onset_of(run: &RunDir, check: &Check) -> Option<u64> {
-        let onset = Some(Subject::of(run, check).onset).filter(|it| *it != u64::MAX);
+    /// The time at which to look for the cause of a violated check: its wrong step, or else its first
+    /// symptom. A check of the whole run, such as a threshold, has the time of the last invocation.
+    pub fn origin_of(run: &RunDir, check: &Check) -> Option<u64> {
+        let step = Evidence::of(check).wrong_step.map(|it| it.time_ns);
+        let onset =
+            step.or_else(|| Some(Subject::of(run, check).onset).filter(|it| *it != u64::MAX));
         onset.or_else(|| Op::all(run).map(|it| it.invoked).max())
     }
 

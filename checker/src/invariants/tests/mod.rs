@@ -8,6 +8,7 @@
 //! | [`trace_dialects`], [`third_party`], [`libraries`] | other systems' correct traces |
 //! | [`variants`] | correct variants of Raft |
 //! | [`twins`], [`script`] | short traces on both sides of each rule's boundaries, and their notation |
+//! | [`table`], [`wrong_steps`] | the manual's table of rules; the event and the citation of a violation |
 //! | [`observed`] | traces that observers write, partial and complete |
 //! | [`state_lines`] | traces that are derived from state lines |
 //! | [`several_rules`] | runs that break several rules |
@@ -28,11 +29,13 @@ mod sampled;
 mod script;
 mod several_rules;
 mod state_lines;
+mod table;
 pub(super) mod testing;
 mod third_party;
 pub(super) mod trace_dialects;
 mod tracing_faults;
 mod twins;
 mod variants;
+mod wrong_steps;
 
 use super::*;

@@ -15,19 +15,27 @@
 //! | `apply`, `take`, `install` | an entry, `req=ID`, a snapshot's voters |
 //! | `cfg`, `read`, `trunc`, `synced`, `ack` | an index, and the voters or `acks` |
 //! | `crash`, `silent`, `gap`, `end` | none; `crash` begins an incarnation without `start` |
+//! | `state` | a state line: the role, the vote, the log, `snap=ENTRY`; `crash` restarts its node |
+//! | `sample` | a reply to `status`: the role, the end of the log, `commit=`, `applied=`, `synced=true` |
 //! | `garbled KIND`, `assert` | an unreadable event; an assertion that holds |
 //!
 //! The line `evict INDEX` evicts the lower entries, and `with OPTION…` configures the checker. With
-//! the option `states`, each line has the events that are derived from one state line.
+//! the option `lines`, the events are derived from `state`. With `states`, each line of the script
+//! has such events itself, which need not be possible. With `samples`, only `sample` is judged.
 
 use std::collections::BTreeMap;
 
 use protocol::NodeId;
-use protocol::trace::{Fact, TRACE_FORMAT, TraceEvent};
+use protocol::message::RaftStatus;
+use protocol::state::{Deriver, Fields, MARKER, StateLine};
+use protocol::trace::{Fact, Head, TRACE_FORMAT, TraceEvent};
 use serde_json::{Value, json};
 
 use super::testing::name;
-use super::{Coverage, ENTRIES_MAX, Invariants, Judgement, Supply, TraceItem};
+use super::{
+    Coverage, ENTRIES_MAX, Input, Invariant, Invariants, Judgement, LogSamples, Sample, Samples,
+    Supply, TraceItem,
+};
 
 const EVENTS: &str =
     "start hard vote leader step append trunc synced commit apply snap cfg read ack";
@@ -41,6 +49,10 @@ pub(super) struct Script {
     replaced_data: Vec<(NodeId, u32)>,
     cursors: BTreeMap<NodeId, Cursor>,
     steps: Vec<Step>,
+    /// With the option `lines`.
+    fields: Option<Fields>,
+    /// With the option `samples`.
+    samples: Option<Vec<(Sample, RaftStatus)>>,
 }
 
 /// The head of a node's next event.
@@ -50,6 +62,8 @@ struct Cursor {
     seq: u64,
     term: u64,
     begins_line: bool,
+    /// The incarnation's deriver, and the number of its next state line.
+    lines: Option<(Deriver, u64)>,
 }
 
 enum Step {
@@ -83,7 +97,18 @@ impl Script {
             script.start_empty(&node);
             script.push(&node, "end");
         }
+        if let Some(fields) = &script.fields {
+            script.supply.events = Some(fields.events().into_iter().map(str::to_owned).collect());
+        }
         script
+    }
+
+    /// Its kind of input, unless it has events that no real one may give.
+    pub fn input(&self) -> Option<Input> {
+        match self.samples {
+            Some(_) => Some(Input::Samples),
+            None => (self.supply.from_states == self.fields.is_some()).then(|| self.supply.input()),
+        }
     }
 
     /// Sorts the events by node, the last node first, without moving any across an eviction.
@@ -97,6 +122,10 @@ impl Script {
     }
 
     pub fn judge(&self) -> (Vec<Judgement>, Coverage) {
+        if let Some(samples) = &self.samples {
+            return (judge_samples(samples), Coverage::default());
+        }
+
         let mut invariants = Invariants::expecting(self.nodes.clone())
             .supplied(self.supply.clone())
             .remembering(self.entries_max.unwrap_or(ENTRIES_MAX))
@@ -128,6 +157,8 @@ impl Script {
             "truncated" => self.supply.gap = Some("truncated".to_owned()),
             "excerpt" => self.supply.is_excerpt = true,
             "groups" => self.supply.may_be_idle = true,
+            "lines" => (self.supply.from_states, self.fields) = (true, Some(Fields::default())),
+            "samples" => self.samples = Some(Vec::new()),
             "facts" => self.configure("no=start"),
             "observed" | "states" | "no" => {
                 self.supply.from_states |= option == "states";
@@ -141,7 +172,7 @@ impl Script {
 
     fn start_empty(&mut self, node: &NodeId) {
         if !self.cursors.contains_key(node) && !self.supply.is_partial() {
-            self.push(node, "start");
+            self.push(node, if self.fields.is_some() { "state follower" } else { "start" });
         }
     }
 
@@ -153,12 +184,17 @@ impl Script {
             return self.push(node, rest.trim());
         }
         if kind == "crash" || kind == "start" && cursor.seq > 0 {
-            (cursor.incarnation, cursor.seq) = (cursor.incarnation + 1, 0);
+            (cursor.incarnation, cursor.seq, cursor.lines) = (cursor.incarnation + 1, 0, None);
         }
 
         let (incarnation, arguments) = (cursor.incarnation, Arguments::parse(rest));
         let pushed = match kind {
             "" | "crash" => return,
+            "state" => return self.push_line(node, arguments),
+            "sample" => {
+                let sample = arguments.sample(node, incarnation, cursor.term);
+                return self.samples.as_mut().unwrap().push(sample);
+            }
             "store" => {
                 self.push(node, &format!("append {rest}"));
                 return self.push(node, &format!("synced {}", arguments.idx.unwrap()));
@@ -192,6 +228,64 @@ impl Script {
         };
         self.steps.push(Step::Push(node.clone(), Box::new(pushed)));
     }
+
+    fn push_line(&mut self, node: &NodeId, arguments: Arguments<'_>) {
+        let Cursor { incarnation, seq, term, lines, .. } = self.cursors.get_mut(node).unwrap();
+        let (deriver, number) =
+            lines.get_or_insert_with(|| (Deriver::new(node.clone(), *incarnation), 0));
+
+        let Arguments { idx, entries, names, mut fields } = arguments;
+        let entries = Vec::from_iter(entries.iter().map(|it| json!([it[0], it[1], it[3], it[2]])));
+        let snap = fields.remove("snap").unwrap_or_else(|| json!([0, 0]));
+        let mut line = json!({
+            "seq": number, "term": term, "role": names[0], "vote": names.get(1), "commit": snap[0],
+            "last": idx.or(snap[0].as_u64()), "entries": entries, "voters": self.nodes,
+            "snapshot_index": snap[0], "snapshot_term": snap[1],
+        });
+        line.as_object_mut().unwrap().extend(fields);
+        *number += 1;
+
+        let line = StateLine::find(&format!("{MARKER} {line}")).unwrap().unwrap();
+        let (kinds, defect) = deriver.push(line, self.fields.as_mut().unwrap());
+        assert_eq!(defect, None);
+        for (nth, kind) in kinds.into_iter().enumerate() {
+            let head = Head {
+                v: TRACE_FORMAT,
+                node: node.clone(),
+                inc: *incarnation,
+                seq: *seq,
+                t_ns: 0,
+                term: *term,
+            };
+            let fact = Fact { begins_line: nth == 0, ..Fact::default() };
+            let pushed = (TraceItem::Event(TraceEvent { head, kind }), Some(fact));
+            self.steps.push(Step::Push(node.clone(), Box::new(pushed)));
+            *seq += 1;
+        }
+    }
+}
+
+/// Samples never prove an invariant, so it is skipped unless they violate it.
+fn judge_samples(all: &[(Sample, RaftStatus)]) -> Vec<Judgement> {
+    let (mut roles, mut logs) = (Samples::default(), LogSamples::default());
+    for (seq, (sample, status)) in (0..).zip(all) {
+        roles.push(sample);
+        logs.push(sample.node.clone(), sample.incarnation, seq, *status);
+    }
+
+    let of_logs = Vec::from_iter(logs.finish().into_iter().filter_map(|it| it.first));
+    let judge = |invariant| {
+        let mut found = roles.violations(invariant);
+        found.extend(
+            of_logs.iter().filter(|it| it.anomaly.rule.unwrap().invariant() == invariant).cloned(),
+        );
+        if found.is_empty() {
+            Judgement::skipped("")
+        } else {
+            Judgement::new(found, Default::default())
+        }
+    };
+    Invariant::ALL.map(judge).into()
 }
 
 /// An event's arguments, told apart by their form.
@@ -220,6 +314,18 @@ impl Arguments<'_> {
             }
         }
         arguments
+    }
+
+    fn sample(&self, node: &NodeId, incarnation: u32, term: u64) -> (Sample, RaftStatus) {
+        let number = |field| self.fields.get(field).and_then(Value::as_u64).unwrap_or(0);
+        let (commit, applied, leads) =
+            (number("commit"), number("applied"), self.names == ["leader"]);
+
+        let mut status = RaftStatus::default();
+        (status.term, status.commit, status.last) = (term, Some(commit), self.idx);
+        status.last_term = self.entries.last().and_then(|it| it[1].as_u64());
+        status.synced = self.fields.contains_key("synced");
+        (Sample { node: node.clone(), incarnation, leads, term, commit, applied }, status)
     }
 
     /// The fields that the positional arguments and the defaults give.

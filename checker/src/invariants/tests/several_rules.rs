@@ -5,7 +5,7 @@ use proptest::sample::subsequence;
 use proptest::test_runner::RngSeed;
 
 use super::Invariant::*;
-use super::anomaly::*;
+use super::Rule::{self, *};
 use super::testing::{Nodes, cases, concatenated, interleaved, name, picks};
 use super::{Extent, Invariant, Invariants, Judgement, TraceItem};
 
@@ -13,29 +13,29 @@ use super::{Extent, Invariant, Invariants, Judgement, TraceItem};
 /// committed. It may use the next two terms, and must leave the logs equal.
 type Script = fn(&mut Nodes, u64, u64) -> &mut Nodes;
 
-type Defect = (Invariant, Anomaly, Script);
+type Defect = (Invariant, Rule, Script);
 
 #[rustfmt::skip]
 const DEFECTS: [Defect; 19] = [
-    (ElectionSafety, TWO_LEADERS, |n, t, _| n.elected(1, t + 1, &[1, 3]).elected(2, t + 1, &[2, 3])),
-    (ElectionSafety, NO_QUORUM, |n, t, _| n.elected(2, t + 1, &[2])),
-    (ElectionSafety, VOTE_NOT_GRANTED, |n, t, _| n.elected(1, t + 1, &[1, 2])),
-    (ElectionSafety, DOUBLE_VOTE, |n, t, _| n.hard(2, t, Some(3)).vote(2, t, 3, true)),
-    (ElectionSafety, DOUBLE_VOTE_AT_RESTART, |n, t, _| n.restart(2).hard(2, t, Some(3)).vote(2, t, 3, true)),
-    (LeaderAppendOnly, TRUNCATION, |n, t, i| n.append(1, t, &[t]).trunc(1, t, i + 1)),
-    (CommitSafety, TOO_FEW_COUNTED, |n, t, i| replicate(n, t).commit(1, t, i + 1, &[(1, i + 1)])),
-    (CommitSafety, OLDER_TERM, |n, t, i| elect(replicate(n, t), t + 1).commit(1, t + 1, i + 1, &[(2, i + 1)])),
-    (Monotonicity, TERM_LOWERED, |n, t, _| n.hard(3, t - 1, None).step(3, t - 1, "follower").restart(3)),
-    (Monotonicity, TERM_LOST, |n, t, _| n.restart_hard(3, t - 1, None)),
-    (Monotonicity, VOTE_LOST, |n, t, _| n.restart_hard(2, t, None)),
-    (Monotonicity, COMMIT_LOWERED, |n, t, i| n.commit_from(3, t, 1, i - 1)),
-    (Monotonicity, TRUNCATED_COMMIT, |n, t, i| n.trunc(3, t, i).append(3, t, &[t]).synced(3, t)),
-    (DurableBeforeSent, VOTE_VOLATILE, |n, t, _| n.vote(2, t + 1, 1, true)),
-    (DurableBeforeSent, ENTRY_LOST, |n, t, i| n.lose(3, i).restart(3).append(3, t, &[t]).synced(3, t)),
-    (StateMachineSafety, OUT_OF_ORDER, |n, _, i| n.restart_applied(3, i - 1).apply_own(3, i - 2).apply_own(3, i)),
-    (StateMachineSafety, SKIPPED_ENTRY, |n, _, i| n.restart_applied(3, i - 2).apply_own(3, i)),
-    (ReadSafety, UNCONFIRMED_READ, |n, _, i| n.read(1, "index", i, &[1])),
-    (ReadSafety, STALE_INDEX, |n, _, _| n.read(1, "index", 0, &[1, 2])),
+    (ElectionSafety, TwoLeaders, |n, t, _| n.elected(1, t + 1, &[1, 3]).elected(2, t + 1, &[2, 3])),
+    (ElectionSafety, NoQuorum, |n, t, _| n.elected(2, t + 1, &[2])),
+    (ElectionSafety, VoteNotGranted, |n, t, _| n.elected(1, t + 1, &[1, 2])),
+    (ElectionSafety, DoubleVote, |n, t, _| n.hard(2, t, Some(3)).vote(2, t, 3, true)),
+    (ElectionSafety, DoubleVoteAtRestart, |n, t, _| n.restart(2).hard(2, t, Some(3)).vote(2, t, 3, true)),
+    (LeaderAppendOnly, Truncation, |n, t, i| n.append(1, t, &[t]).trunc(1, t, i + 1)),
+    (CommitSafety, TooFewCounted, |n, t, i| replicate(n, t).commit(1, t, i + 1, &[(1, i + 1)])),
+    (CommitSafety, OlderTerm, |n, t, i| elect(replicate(n, t), t + 1).commit(1, t + 1, i + 1, &[(2, i + 1)])),
+    (Monotonicity, TermLowered, |n, t, _| n.hard(3, t - 1, None).step(3, t - 1, "follower").restart(3)),
+    (Monotonicity, TermLost, |n, t, _| n.restart_hard(3, t - 1, None)),
+    (Monotonicity, VoteLost, |n, t, _| n.restart_hard(2, t, None)),
+    (Monotonicity, CommitLowered, |n, t, i| n.commit_from(3, t, 1, i - 1)),
+    (Monotonicity, TruncatedCommit, |n, t, i| n.trunc(3, t, i).append(3, t, &[t]).synced(3, t)),
+    (DurableBeforeSent, VoteVolatile, |n, t, _| n.vote(2, t + 1, 1, true)),
+    (DurableBeforeSent, EntryLost, |n, t, i| n.lose(3, i).restart(3).append(3, t, &[t]).synced(3, t)),
+    (StateMachineSafety, OutOfOrder, |n, _, i| n.restart_applied(3, i - 1).apply_own(3, i - 2).apply_own(3, i)),
+    (StateMachineSafety, SkippedEntry, |n, _, i| n.restart_applied(3, i - 2).apply_own(3, i)),
+    (ReadSafety, UnconfirmedRead, |n, _, i| n.read(1, "index", i, &[1])),
+    (ReadSafety, StaleIndex, |n, _, _| n.read(1, "index", 0, &[1, 2])),
 ];
 
 fn elect(nodes: &mut Nodes, term: u64) -> &mut Nodes {
@@ -99,7 +99,7 @@ proptest! {
                 }
             }
 
-            let listed = Vec::from_iter(whole.violations.iter().map(|it| it.anomaly));
+            let listed = Vec::from_iter(whole.violations.iter().map(|it| it.anomaly.rule.unwrap()));
             prop_assert_eq!(listed, expected, "{:?}", whole);
             prop_assert_eq!(whole.extent, Extent::Whole, "{:?}", whole);
             prop_assert!(whole.violations.starts_with(&prefix.violations), "{prefix:?}");
@@ -128,11 +128,11 @@ fn a_cause_precedes_its_effect_within_a_term_and_disputes_name_both_nodes() {
     nodes.vote(2, 1, 3, true).elected(3, 1, &[2, 3]).elected(1, 2, &[1, 2]);
 
     let found = judge(concatenated(&nodes)).remove(ElectionSafety as usize).violations;
-    let found = Vec::from_iter(found.into_iter().map(|it| (it.anomaly, it.nodes)));
+    let found = Vec::from_iter(found.into_iter().map(|it| (it.anomaly.rule.unwrap(), it.nodes)));
     let expected = [
-        (DOUBLE_VOTE, vec![name(2)]),
-        (TWO_LEADERS, vec![name(1), name(3)]),
-        (VOTE_NOT_GRANTED, vec![name(1), name(2)]),
+        (DoubleVote, vec![name(2)]),
+        (TwoLeaders, vec![name(1), name(3)]),
+        (VoteNotGranted, vec![name(1), name(2)]),
     ];
     assert_eq!(found, expected);
 }

@@ -16,6 +16,11 @@ const FAR: u64 = 1000;
 /// Corrupts an event. Returns false if the fault does not apply to it.
 type TracingFault = fn(&mut TraceEvent) -> bool;
 
+/// A wrong term in such an event cannot be told from a wrong term on disk.
+fn states_durable_term(event: &TraceEvent) -> bool {
+    matches!(event.kind, TraceKind::Start(_) | TraceKind::HardState(_))
+}
+
 const TRACING_FAULTS: [(&str, TracingFault); 28] = [
     ("an entry without a chain hash", |event| match &mut event.kind {
         TraceKind::Append(append) => change(append.ents.last_mut(), |it| it.3 = ChainHash::UNSAID),
@@ -30,11 +35,11 @@ const TRACING_FAULTS: [(&str, TracingFault); 28] = [
         TraceKind::Snap(snap) => change(Some(snap), |it| it.ch = ChainHash::UNSAID),
         _ => false,
     }),
-    ("a term in the future", |event| change(Some(&mut event.head), |head| head.term += FAR)),
+    ("a term in the future", |event| {
+        !states_durable_term(event) && change(Some(&mut event.head), |head| head.term += FAR)
+    }),
     ("a term in the past", |event| {
-        // Skip `start` and `hard`: an old term there could be a real bug, not a tracing fault.
-        let is_durable = matches!(event.kind, TraceKind::Start(_) | TraceKind::HardState(_));
-        !is_durable && event.head.term > 0 && {
+        !states_durable_term(event) && event.head.term > 0 && {
             event.head.term = 0;
             true
         }

@@ -41,7 +41,7 @@ fn loses_data(fault: &str) -> bool {
 pub fn supplies(fault: &str, need: &str) -> bool {
     let group = Group::of_fault(fault);
     let side_effect = match group {
-        Some(Group::Restart | Group::Damage | Group::Upgrade) => Some(RESTART),
+        Some(group) if group.restarts_nodes() => Some(RESTART),
         Some(Group::Process) => Some(if fault == "process-kill" { RESTART } else { DELAY }),
         _ if fault == "disk-stall" => Some(DELAY),
         Some(Group::Disk) => Some(RESTART),

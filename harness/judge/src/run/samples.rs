@@ -130,7 +130,9 @@ fn merge(run: &RunDir, check: &mut Checked, mut sampled: Vec<Finding>, extent: E
     }
 
     let mut found = known.and(Findings { all: sampled, examined: examined(extent) });
-    found.all.sort_by_cached_key(|it| it.evidence.last_time(run).unwrap_or(u64::MAX));
+    found.all.sort_by_cached_key(|it| {
+        it.origin_ns().or_else(|| it.evidence.last_time(run)).unwrap_or(u64::MAX)
+    });
     if let Some(violated) = found.violated() {
         *check = violated;
     }

@@ -8,7 +8,7 @@ use std::io::Read as _;
 use std::time::Duration;
 
 use checker::families::raft;
-use checker::invariants::{Invariant, Timing, Witness};
+use checker::invariants::{Invariant, Timing, Violation, Witness};
 use cluster::host::ansi::without_colours;
 use cluster::manifest::Manifest;
 use cluster::observe::library;
@@ -236,26 +236,41 @@ fn of_groups(
     others: Vec<GroupFinding>,
     should_stop: &dyn Fn() -> bool,
 ) -> Result<Vec<Checked>, results::Error> {
-    let mut violated = Vec::from_iter(results.iter().filter(|it| it.violation.is_some()).cloned());
-    if !others.is_empty() {
-        // Only clocks order the violations of different groups and nodes.
-        violated.extend(others);
-        violated.sort_by_cached_key(|it| evidence(it, &[]).last_time(run).unwrap_or(u64::MAX));
-    }
+    // Only clocks order the violations of different groups and nodes.
+    let step = |found: &GroupFinding| {
+        let mut evidence = evidence(found, &[]);
+        evidence.blame(run, found.violation.as_ref()?.step_events());
+        evidence.wrong_step
+    };
+    let violated = results.iter().filter(|it| it.violation.is_some()).cloned().chain(others);
+    let mut violated = Vec::from_iter(violated.map(|it| (step(&it), it)));
+    violated.sort_by_key(|(step, found)| {
+        let is_damage = found.violation.as_ref().is_some_and(Violation::is_damage);
+        (step.as_ref().map_or(u64::MAX, |it| it.time_ns), is_damage)
+    });
 
     // A story needs another pass over its group's traces, so each rule gets only one.
     let rule =
         |it: &GroupFinding| (it.finding.invariant, it.violation.as_ref().map(|it| it.anomaly));
     let mut rules = BTreeSet::new();
-    let firsts = Vec::from_iter(violated.iter().filter(|it| rules.insert(rule(it))).cloned());
+    let firsts = Vec::from_iter(
+        violated.iter().map(|(_, it)| it).filter(|it| rules.insert(rule(it))).cloned(),
+    );
     let stories = GroupFinding::stories(&firsts, run, manifest, should_stop)?;
     let mut stories = BTreeMap::from_iter(firsts.iter().map(rule).zip(stories));
 
     let mut checks = Vec::new();
     for GroupFinding { finding: result, extent, .. } in results {
         let (name, mut all) = (result.invariant.name(), Vec::new());
-        for found in violated.iter().filter(|it| it.finding.invariant == result.invariant) {
+        for (step, found) in
+            violated.iter().filter(|(_, it)| it.finding.invariant == result.invariant)
+        {
             let evidence = evidence(found, &stories.remove(&rule(found)).unwrap_or_default());
+            // The node at which damage shows may be innocent.
+            let evidence = match found.violation.as_ref().is_some_and(Violation::is_damage) {
+                true => Evidence { onset_ns: step.as_ref().map(|it| it.time_ns), ..evidence },
+                false => Evidence { wrong_step: step.clone(), ..evidence },
+            };
             all.extend(found.violation.as_ref().map(|it| finding(name, it, evidence)));
         }
 

@@ -6,18 +6,12 @@ use results::{Check, CheckVerdict};
 
 use crate::finding::{Examined, Finding};
 
-const KEPT_SUFFIX_ADVICE: &str = "When a node installs a snapshot, it may keep the later entries only if its \
-    own entry at the snapshot's last index has the snapshot's term.";
-
 /// The finding of a violation, whose rule gives the signature and the citation.
 pub fn finding(check: &str, violation: &Violation, mut evidence: Evidence) -> Finding {
-    let Anomaly { name, refinement, citation } = violation.anomaly;
+    let (Anomaly { name, refinement, .. }, citation) = (violation.anomaly, violation.citation);
     evidence.anomaly = (!name.is_empty()).then(|| name.to_owned());
     evidence.circumstance = refinement.map(str::to_owned);
-    if violation.anomaly.is_kept_suffix() {
-        evidence.to_do = Some(KEPT_SUFFIX_ADVICE.to_owned());
-    }
-
+    evidence.to_do = violation.advice.map(str::to_owned).or(evidence.to_do);
     evidence.index = violation.focus.idx;
 
     let reference = citation.map_or(String::new(), |it| format!(". See {it}"));

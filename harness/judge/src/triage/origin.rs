@@ -34,7 +34,8 @@ pub struct Origin {
     pub damped: Vec<String>,
     /// The case of the Raft suite that replaces its random faults.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub situation: Option<String>,
+    #[serde(rename = "situation")]
+    pub case: Option<String>,
     /// If that case runs as in the suite, and is not varied: see [`CaseRun::attempt`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub attempt: Option<u64>,
@@ -77,7 +78,7 @@ impl Origin {
             omitted: Vec::new(),
             stage: None,
             damped: Vec::new(),
-            situation: None,
+            case: None,
             attempt: None,
         }
     }
@@ -102,9 +103,9 @@ impl Origin {
             ..scenario.clone()
         };
 
-        match (self.situation.clone(), self.attempt) {
+        match (self.case.clone(), self.attempt) {
             (None, _) => {}
-            (situation, None) => run.situation = situation,
+            (case, None) => run.situation = case,
             (Some(id), attempt) => run.case = Some(CaseRun { id, attempt, group: None }),
         }
         self.stage.iter().for_each(|it| it.apply(&mut run));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use workloads::random::Stream;
 
 use crate::run::{OpenCases, RUNS_PER_CASE};
-use crate::situations::cases::{self, Case};
+use crate::suite::cases::{self, Case};
 
 /// The cases that have shown the most bugs of real libraries, and then the most broken rules of the
 /// paper. The others follow in the order of their table.
@@ -136,7 +136,7 @@ impl Allowance {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::situations::cases::CASES;
+    use crate::suite::cases::CASES;
 
     fn all() -> OpenCases {
         let ids = Vec::from_iter(CASES.iter().map(|case| case.id.to_owned()));

@@ -10,7 +10,7 @@ use super::cases::{Earlier, Queue};
 use super::ledger::Ledger;
 use super::{Origin, Search, SearchPlan, stages};
 use crate::run::{Finished, Prepared, RunResult, is_scripted};
-use crate::situations::cases;
+use crate::suite::cases;
 
 /// One in four of a search's first runs varies a case. Variations soon stop finding anything new, so
 /// later it is one in eight.
@@ -122,7 +122,7 @@ impl Lesson {
             let manifest = Manifest::read(&finished.run_dir.manifest()).ok()?;
             Some((Box::new(log), manifest.scenario.nodes))
         });
-        let size = origin.situation.as_ref().and_then(|id| cases::named(id).ok()?.nodes());
+        let size = origin.case.as_ref().and_then(|id| cases::named(id).ok()?.nodes());
         let is_claimed = |size: &u32| {
             *size == prepared.scenario().nodes || prepared.declarations().0.sizes.contains(size)
         };
@@ -173,17 +173,13 @@ impl Chooser {
     /// The next case as the suite runs it, until each has had its runs.
     pub fn case(&mut self, seed: u64) -> Option<Origin> {
         let (case, attempt) = self.cases.next()?;
-        Some(Origin {
-            situation: Some(case.id.into()),
-            attempt: Some(attempt),
-            ..Origin::fresh(seed)
-        })
+        Some(Origin { case: Some(case.id.into()), attempt: Some(attempt), ..Origin::fresh(seed) })
     }
 
     /// The search's `nth` variation of a case.
     pub fn variation(&self, nth: u64, seed: u64) -> Option<Origin> {
         let case = self.cases.varied(nth, seed)?;
-        Some(Origin { situation: Some(case.id.into()), ..Origin::fresh(seed) })
+        Some(Origin { case: Some(case.id.into()), ..Origin::fresh(seed) })
     }
 
     pub fn learn(&mut self, origin: &Origin, lesson: &Lesson, prepared: &Prepared) {

@@ -407,7 +407,7 @@ fn events(
             {
                 continue;
             }
-            (Some(Group::Kill | Group::Damage | Group::Restart), FaultOp::Heal) => continue,
+            (Some(group), FaultOp::Heal) if group.restarts_nodes() => continue,
             (Some(Group::Stall), FaultOp::Inject) => stall(event, text),
             (Some(Group::Stall), FaultOp::Heal) => escaped(&format!(
                 "Let the paused thread of {} continue.",

@@ -46,7 +46,7 @@ pub struct Hit {
     pub run: RunDir,
     pub verdict: Box<RunVerdict>,
     pub tactic: Tactic,
-    pub situation: Option<String>,
+    pub case: Option<String>,
     pub found: Vec<Anomaly>,
     pub relation: Relation,
 }
@@ -80,7 +80,7 @@ pub struct Outcome {
     pub known: u32,
     pub known_signatures: BTreeSet<Signature>,
     /// The cases of the Raft suite that were tried, and whether a run's records confirm them.
-    pub situations: BTreeMap<String, bool>,
+    pub cases: BTreeMap<String, bool>,
     pub hit: Option<Hit>,
 }
 
@@ -161,8 +161,8 @@ impl Strategy for Search<'_> {
         // Each tactic counts from the first seed, so the ordinary runs have the seeds of a soak.
         let seed = self.first_seed.wrapping_add(nth.into());
         let (origin, scenario) = match tactic {
-            Tactic::Situation | Tactic::Random => {
-                self.soak.next(tactic == Tactic::Situation, nth.into(), seed)
+            Tactic::Case | Tactic::Random => {
+                self.soak.next(tactic == Tactic::Case, nth.into(), seed)
             }
             _ => {
                 let scenario = self.reproduction.candidates.scenario(tactic, seed, nth as usize);
@@ -180,8 +180,8 @@ impl Strategy for Search<'_> {
         };
         let lesson = Lesson::of(&finished, &origin, &self.reproduction.prepared);
         self.soak.learn(&origin, &lesson);
-        if let Some(id) = origin.situation.clone() {
-            *self.outcome.situations.entry(id).or_default() |= finished.case_missed().is_none();
+        if let Some(id) = origin.case.clone() {
+            *self.outcome.cases.entry(id).or_default() |= finished.case_missed().is_none();
         }
 
         let Finished { run_dir: run, result, .. } = finished;
@@ -199,9 +199,8 @@ impl Strategy for Search<'_> {
                 self.outcome.runs += 1;
                 self.is_done = relation != Relation::Unrelated;
                 if self.is_done || self.outcome.hit.is_none() {
-                    let situation = origin.situation;
-                    self.outcome.hit =
-                        Some(Hit { run, verdict, tactic, situation, found, relation });
+                    let case = origin.case;
+                    self.outcome.hit = Some(Hit { run, verdict, tactic, case, found, relation });
                     return;
                 }
             }

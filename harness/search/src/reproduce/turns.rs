@@ -49,7 +49,7 @@ impl Turns {
 
         let shares = of_history.iter().map(|it| (*it, history / of_history.len() as f64));
         let mut shares = Vec::from_iter(shares);
-        shares.extend(has_suite.then_some((Tactic::Situation, suite)));
+        shares.extend(has_suite.then_some((Tactic::Case, suite)));
         shares.push((Tactic::Random, ORDINARY_SHARE));
         let account = |(tactic, share)| Account {
             tactic,
@@ -148,14 +148,13 @@ impl SoakRuns {
 
         // A case keeps the history's workload if it can.
         let scenario = origin.of(self.ordinary.scenario());
-        let fits =
-            origin.situation.is_none() || self.ordinary.for_scenario(scenario.clone()).is_ok();
+        let fits = origin.case.is_none() || self.ordinary.for_scenario(scenario.clone()).is_ok();
         let scenario = if fits { scenario } else { origin.of(&self.of_suite) };
         (origin, scenario)
     }
 
     pub fn learn(&mut self, origin: &Origin, lesson: &Lesson) {
-        let chooser = self.suite.as_mut().filter(|_| origin.situation.is_some());
+        let chooser = self.suite.as_mut().filter(|_| origin.case.is_some());
         chooser.unwrap_or(&mut self.chooser).learn(origin, lesson, &self.ordinary);
     }
 }
@@ -178,7 +177,7 @@ mod tests {
         }
 
         assert_eq!(order[0], Tactic::Counterexample);
-        assert!(order.contains(&Tactic::History) && order.contains(&Tactic::Situation));
+        assert!(order.contains(&Tactic::History) && order.contains(&Tactic::Case));
         assert!((0.48..0.52).contains(&ordinary.div_duration_f64(all)), "{ordinary:?} of {all:?}");
     }
 }

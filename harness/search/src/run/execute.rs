@@ -176,7 +176,7 @@ impl Prepared {
         if let Some(run @ CaseRun { attempt: Some(attempt), .. }) = &self.scenario.case {
             return self.attempt(run, *attempt, seed).map(Some);
         }
-        Ok(match self.situation()? {
+        Ok(match self.varied_case()? {
             Some(case) => Some(self.variation(case, seed)),
             None => profile::draw(&self.scenario, &self.built.system.sizes, seed),
         })

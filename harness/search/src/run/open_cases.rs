@@ -12,11 +12,11 @@ use results::Settings;
 use results::scenario::CaseRun;
 use results::scenario::heuristics::{Drawn, Heuristic, Open};
 
+use super::case::ATTEMPTS;
 use super::profile::{fixes_size, is_scripted};
-use super::situation::ATTEMPTS;
 use super::suite::RUNS_PER_CASE;
 use super::{Prepared, UsageError};
-use crate::situations::cases::{CASES, Case, Need};
+use crate::suite::cases::{CASES, Case, Need};
 
 /// A larger cluster is cheap only in protocol lockstep.
 const NODES_MAX: u32 = 5;
@@ -59,7 +59,7 @@ impl Prepared {
         let has_followers = self.members(scenario.nodes).len() > 2
             && self.built.system.family().failures != Failures::Byzantine;
 
-        require(self.heuristics.has(Heuristic::Situations), "the heuristic `situations` is off")?;
+        require(self.heuristics.has(Heuristic::Cases), "the heuristic `situations` is off")?;
         require(!relies_on_schedule, "the scenario prescribes its faults or its availability")?;
         require(nemesis::are_all(&scenario.faults), "`faults` is not `all`")?;
         require(

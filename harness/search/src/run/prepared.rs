@@ -87,7 +87,7 @@ impl Prepared {
             syscalls_max: None,
         };
 
-        prepared.situation()?;
+        prepared.varied_case()?;
         prepared.case()?;
         Ok(prepared)
     }

@@ -10,7 +10,7 @@ use cluster::nemesis::schedule::final_faults::REREAD_KIND;
 use cluster::nemesis::{self, FaultKind};
 use cluster::system::{self, Backend, System};
 use results::scenario::Mode;
-use results::scenario::heuristics::{Change, Changes, Drawn, Heuristic, Heuristics, Named, Open};
+use results::scenario::heuristics::{Change, Changes, Drawn, Heuristic, Heuristics, Open};
 use results::{PartialSettings, Settings, Span};
 use workloads::random::{Draw, Stream};
 

@@ -13,7 +13,7 @@ use results::{CheckVerdict, Error, RunDir, RunVerdict};
 use super::Prepared;
 use super::drive::Repeatable;
 use super::wall_limit::Interrupts;
-use crate::situations::cases::Case;
+use crate::suite::cases::Case;
 
 /// The distance between the seeds that repeat a stall, which keeps them apart from the next runs'.
 const SEED_STRIDE: u64 = 100;

@@ -9,11 +9,11 @@ use results::scenario::CaseRun;
 use results::{RunDir, Settings};
 
 use super::{Prepared, UsageError};
-use crate::situations::cases::{self, Case, Need, Steering};
-use crate::situations::load::Load;
-use crate::situations::reached::{self, Situation};
-use crate::situations::record::Record;
-use crate::situations::script::{ALL, Script};
+use crate::suite::cases::{self, Case, Need, Steering};
+use crate::suite::load::Load;
+use crate::suite::reached::{self, Situation};
+use crate::suite::record::Record;
+use crate::suite::script::{ALL, Script};
 
 /// The runs that a search gives each case: both of its scripts with the default options, and both
 /// with other options.

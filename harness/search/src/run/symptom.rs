@@ -1,4 +1,4 @@
-//! Finds the time just before a finding's first symptom, and the node to inspect there.
+//! Finds the time just before a finding's wrong step or first symptom, and the node to inspect there.
 //!
 //! `debug` stops a replay at this `Moment` by default, and reports print the command that does so.
 //! Only lockstep runs have one, because other runs do not replay exactly.
@@ -28,11 +28,13 @@ pub const DEBUG_ADVICE: &str = "Stop just before the first symptom:";
 
 pub struct Moment {
     pub check: String,
-    /// The time of the symptom.
+    /// The time of the step or symptom.
     pub onset: u64,
     /// The time at which to stop.
     pub at: u64,
     pub node: Option<NodeId>,
+    /// Whether the node broke a rule then, which a later finding of another node may show.
+    is_wrong_step: bool,
     /// For a crash: the text of the syscall or signal after `at` that ends the node.
     pub exit: Option<String>,
 }
@@ -49,15 +51,17 @@ impl Moment {
     /// `None` unless the run can be replayed exactly.
     pub fn of(run: &RunDir, check: &Check) -> Option<Moment> {
         RunManifest::read(&run.manifest()).ok().filter(|it| it.scenario.mode == Mode::Lockstep)?;
-        let (onset, evidence) = (Subject::onset_of(run, check)?, Evidence::of(check));
+        let (onset, evidence) = (Subject::origin_of(run, check)?, Evidence::of(check));
 
         // A server computes a wrong reply at any time after the request.
         let replied = || Op::all(run).find(|it| it.completed == Some(onset));
         let op = (!evidence.lines.is_empty()).then(replied).flatten();
         let server = op.as_ref().and_then(|it| it.node.clone());
 
-        let events = event_times(&evidence.traces_in(run), &evidence.places).into_iter();
-        let witness = events.max_by_key(|(_, time)| *time).map(|(place, _)| place.node);
+        let witness = evidence.wrong_step.clone().map(|it| it.node).or_else(|| {
+            let events = event_times(&evidence.traces_in(run), &evidence.places).into_iter();
+            events.max_by_key(|(_, time)| *time).map(|(place, _)| place.node)
+        });
         let mut records = evidence.records().iter().chain(&evidence.failures);
         let record = records.find(|it| it.time == Some(onset));
         let named = record.and_then(|it| it.node.as_ref()).or(evidence.nodes.first()).cloned();
@@ -71,6 +75,7 @@ impl Moment {
             onset,
             at,
             node: witness.or(server).or(named),
+            is_wrong_step: evidence.wrong_step.is_some(),
             exit,
         })
     }
@@ -80,7 +85,9 @@ impl Moment {
         let mut line = format!("whitewater debug {run} --gdb --at {:.3}s", self.at as f64 / 1e9);
         if let Some((node, exit)) = self.node.as_ref().zip(self.exit.as_ref()) {
             line += &format!(" --node {} --before={}", quoted(node.as_str()), quoted(exit));
-        } else if let Some(node) = self.node.as_ref().filter(|_| self.check == LIVENESS) {
+        } else if let Some(node) =
+            self.node.as_ref().filter(|_| self.is_wrong_step || self.check == LIVENESS)
+        {
             line += &format!(" --node {}", quoted(node.as_str()));
         }
         line

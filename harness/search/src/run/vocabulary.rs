@@ -21,7 +21,7 @@ use results::spelling::refuse_typo;
 use results::{RunDir, RunVerdict, Settings};
 use workloads::catalogue;
 
-use crate::situations::cases::CASES;
+use crate::suite::cases::CASES;
 
 /// The names that some runs add to the built-in ones.
 #[derive(Default)]

@@ -166,13 +166,13 @@ impl Strategy for Searching<'_> {
             has_room_for_cases: self.allowance.has_room(Some(self.trial.limit), None),
         });
         self.started += 1;
-        self.allowance.begin(origin.situation.is_some());
+        self.allowance.begin(origin.case.is_some());
         Some(origin)
     }
 
     fn observe(&mut self, Ran { origin, finished, lesson }: Self::Output) {
         let before = std::mem::replace(&mut self.observed, self.cpu.elapsed());
-        self.allowance.end(origin.situation.is_some(), self.observed.saturating_sub(before));
+        self.allowance.end(origin.case.is_some(), self.observed.saturating_sub(before));
 
         let Some(finished) = finished else {
             let why = "a run could not start".into();

@@ -71,7 +71,8 @@ pub struct Plan {
     pub profiles: BTreeMap<usize, Changes>,
     /// By cell: the cases of the Raft suite that some of its runs vary.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub situations: BTreeMap<usize, Vec<String>>,
+    #[serde(rename = "situations")]
+    pub varied_cases: BTreeMap<usize, Vec<String>>,
     /// By cell: the cases that it begins with, and why it leaves out each of the others.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub cases: BTreeMap<usize, Vec<String>>,
@@ -286,7 +287,7 @@ impl Plan {
             episodes: Vec::new(),
             sequences: Vec::new(),
             profiles: BTreeMap::new(),
-            situations: BTreeMap::new(),
+            varied_cases: BTreeMap::new(),
             cases: BTreeMap::new(),
             cases_left_out: BTreeMap::new(),
             heuristics_off: Heuristics::default(),
@@ -332,7 +333,7 @@ impl Plan {
 
             let OpenCases { varied, judged, left_out } = cases;
             self.profiles.extend((!profile.is_empty()).then_some((cell, profile)));
-            self.situations.extend((!varied.is_empty()).then_some((cell, varied)));
+            self.varied_cases.extend((!varied.is_empty()).then_some((cell, varied)));
             self.cases.extend((!judged.is_empty()).then_some((cell, judged)));
             self.cases_left_out.extend((!left_out.is_empty()).then_some((cell, left_out)));
         }
@@ -346,7 +347,7 @@ impl Plan {
             search: self.search_of(cell),
             heuristics_off: self.heuristics_off,
             profile: self.profiles.get(&cell).copied().unwrap_or_default(),
-            cases: OpenCases { varied: of(&self.situations), judged: of(&self.cases), left_out },
+            cases: OpenCases { varied: of(&self.varied_cases), judged: of(&self.cases), left_out },
         }
     }
 
@@ -412,7 +413,7 @@ impl Plan {
             self.base.as_ref().map(|it| &it.versions) == other.base.as_ref().map(|it| &it.versions);
         let has_same_cells = (&self.cells, &self.profiles) == (&other.cells, &other.profiles);
         let has_same_search = self.searches().eq(other.searches())
-            && (&self.situations, &self.cases) == (&other.situations, &other.cases)
+            && (&self.varied_cases, &self.cases) == (&other.varied_cases, &other.cases)
             && (self.guided.is_empty() || self.heuristics_off == other.heuristics_off);
 
         has_same_runs && has_same_limits && has_same_builds && has_same_cells && has_same_search

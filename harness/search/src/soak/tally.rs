@@ -101,8 +101,8 @@ pub struct Tally {
     pub suspicions: Option<Suspicions>,
     /// The experiments that could show their failure, by run number.
     pub experiments: BTreeMap<u64, Experiment>,
-    /// The runs that took each situation.
-    pub situations: BTreeMap<String, u64>,
+    /// The runs that took each case.
+    pub varied_cases: BTreeMap<String, u64>,
     /// Episodes and variations that were undecided only because they were vacuous. The search
     /// chose their length and their faults, so they do not count against the scenario.
     pub vacuous_branches: u64,
@@ -154,7 +154,7 @@ impl Tally {
             night,
             suspicions: None,
             experiments: BTreeMap::new(),
-            situations: BTreeMap::new(),
+            varied_cases: BTreeMap::new(),
             vacuous_branches: 0,
             missed_cases: 0,
             cpu_ms: None,
@@ -174,8 +174,8 @@ impl Tally {
     pub fn add(&mut self, record: &Record, cell_name: &str) {
         self.counts.add(record.verdict);
         self.cancelled.add_finished(record);
-        if let Some(id) = record.origin.as_ref().and_then(|it| it.situation.clone()) {
-            *self.situations.entry(id).or_default() += 1;
+        if let Some(id) = record.origin.as_ref().and_then(|it| it.case.clone()) {
+            *self.varied_cases.entry(id).or_default() += 1;
         }
         self.add_cpu_time(record.cpu_ms);
         self.ok = self.ok.saturating_add(record.ok);

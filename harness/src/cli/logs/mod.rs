@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use cluster::manifest::Manifest;
+use judge::causes::{causes, findings};
 use protocol::NodeId;
 use regex_lite::Regex;
 use results::checkpoints::Lengths;
@@ -18,7 +19,7 @@ use results::scenario::Overrides;
 use results::timeline::Subject;
 use results::timeline::merged::{self, Entry, Filter, Kind};
 use results::trace_file::shown_group;
-use results::{CheckVerdict, RunDir, Span, exit_code};
+use results::{RunDir, Span, exit_code};
 use search::executor::frontend::usage;
 use search::replay::Replay;
 use search::run::page::verdict_of;
@@ -202,14 +203,20 @@ fn interval(arguments: &Arguments, run: &RunDir) -> Result<RangeInclusive<u64>, 
 }
 
 fn first_finding(run: &RunDir) -> Result<u64, String> {
-    let mut checks = verdict_of(run).checks;
-    checks.retain(|check| check.verdict == CheckVerdict::Violation);
-    let first = checks.first().ok_or("this run has no finding: give --around a time")?;
-    let timed =
-        checks.iter().filter_map(|check| Some((Subject::onset_of(run, check)?, &check.name)));
-    let untimed = || format!("the finding of {} has no time: give --around one", first.name);
-    let (time, name) = timed.min_by_key(|(time, _)| *time).ok_or_else(untimed)?;
-    output::print_note(&format!("the first finding ({name}) is at {}", seconds(time)));
+    let verdict = verdict_of(run);
+    let all = Vec::from_iter(causes(&verdict).into_iter().chain(findings(&verdict)));
+    let first = all.first().ok_or("this run has no finding: give --around a time")?;
+
+    let timed = all.iter().filter_map(|it| Some((Subject::origin_of(run, &it.check)?, it)));
+    let untimed = || format!("the finding of {} has no time: give --around one", first.check.name);
+    let (time, found) = timed.min_by_key(|(time, _)| *time).ok_or_else(untimed)?;
+
+    let node = found.evidence.wrong_step.as_ref().map_or_default(|it| format!(", on {}", it.node));
+    output::print_note(&format!(
+        "the first finding ({}) is at {}{node}",
+        found.check.name,
+        seconds(time)
+    ));
     Ok(time)
 }
 

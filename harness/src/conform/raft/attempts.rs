@@ -10,7 +10,7 @@ use cluster::system::options::Values;
 use judge::signature::{RAFT_SUITE, Signature};
 use results::{CheckVerdict, Overall, RunDir};
 use search::run::Backend;
-use search::situations::cases::Case;
+use search::suite::cases::Case;
 
 use super::options::{self, Coverage};
 use super::suite::{Attempt, NeverServed, Suite};

@@ -9,8 +9,8 @@ use protocol::trace::TraceKind;
 use results::scenario::{Mode, TimingKeys};
 use results::{PartialSettings, message_log};
 use search::run::Backend;
-use search::situations::record::{Period, Record};
-use search::situations::script::{ALL, Script, only};
+use search::suite::record::{Period, Record};
+use search::suite::script::{ALL, Script, only};
 use serde::Serialize;
 use serde_json::json;
 

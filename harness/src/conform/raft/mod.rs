@@ -1,6 +1,6 @@
 //! `whitewater conform --raft`: steers a cluster into Raft's hard cases (docs/start/your-raft.md#raft-suite).
 //!
-//! The cases are those of [`search::situations`]. [`attempts`] runs one of them until it is decided,
+//! The cases are those of [`search::suite`]. [`attempts`] runs one of them until it is decided,
 //! also with the other values of the system's [`options`]. The ordinary judge decides whether the
 //! system behaved correctly. [`costs`] only gives advice.
 
@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use protocol::trace::TraceKind;
 use search::executor::frontend::usage;
 use search::run::UsageError;
-use search::situations::cases::{self, CASES, Case, Need};
+use search::suite::cases::{self, CASES, Case, Need};
 
 use super::{Request, Row, Status};
 use attempts::row;
@@ -30,7 +30,7 @@ pub struct Results {
     pub costs: Vec<Cost>,
 }
 
-/// Runs the scenarios with these ids, or all.
+/// Runs the cases with these ids, or all.
 pub fn check(request: &Request, ids: &[String]) -> anyhow::Result<Results> {
     for id in ids.iter().filter(|id| *id != costs::ID) {
         cases::named(id).map_err(|why| usage(format!("{why}, {}", costs::ID)))?;

@@ -7,7 +7,7 @@ use cluster::system::options::Values;
 use protocol::describe::NodeOption;
 use results::Settings;
 use search::run::{Backend, Prepared};
-use search::situations::cases::Case;
+use search::suite::cases::Case;
 use serde::Serialize;
 use serde_json::Value as Json;
 

@@ -11,9 +11,9 @@ use results::{CheckVerdict, Overall, PartialSettings, RunDir, RunVerdict, Settin
 use search::executor::frontend::usage;
 use search::executor::launcher::Unwatched;
 use search::run::{self, Prepared, RunResult, UsageError};
-use search::situations::cases::Need;
-use search::situations::record::Record;
-use search::situations::script::{self, Script, Terms};
+use search::suite::cases::Need;
+use search::suite::record::Record;
+use search::suite::script::{self, Script, Terms};
 
 use crate::conform::{Request, Row, Status};
 
@@ -166,10 +166,13 @@ impl Attempt {
         checks.any(|it| it.verdict == CheckVerdict::Unknown && it.name != "vacuity")
     }
 
-    /// The checks with this result, and the reason of the first such check.
+    /// The checks with this result, and the reason of the earliest.
     pub fn finding(&self, result: CheckVerdict) -> Option<String> {
         let checks = || self.verdict.checks.iter().filter(|check| check.verdict == result);
-        let first = checks().next()?;
+        let first = match result {
+            CheckVerdict::Violation => judge::causes::earliest(&self.verdict)?,
+            _ => checks().next()?.clone(),
+        };
         let names: Vec<&str> = checks().map(|check| check.label()).collect();
         Some(format!(
             "{} ({}): {}",

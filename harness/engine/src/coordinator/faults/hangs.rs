@@ -81,11 +81,10 @@ impl Faults {
 
     fn is_drawn_restart(&self, pending: &PendingFault) -> bool {
         let restarts = match pending.kind.group {
-            Some(Group::Kill | Group::Restart | Group::Process | Group::Damage | Group::Disk) => {
-                true
-            }
+            // These may end in a restart.
+            Some(Group::Process | Group::Disk) => true,
             Some(Group::Membership) => self.plan.membership.is_some(),
-            Some(_) => false,
+            Some(group) => group.restarts_nodes(),
             // The operator's actions can do anything.
             None => true,
         };

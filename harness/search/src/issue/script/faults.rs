@@ -83,9 +83,7 @@ impl Nemesis {
             (Some(Group::Restart), FaultOp::Inject) if event.fault == "restart-graceful" => {
                 on_targets(&["terminate", &self.stop_signal])
             }
-            (Some(Group::Kill | Group::Damage | Group::Restart), FaultOp::Inject) => {
-                on_targets(&["stop"])
-            }
+            (Some(group), FaultOp::Inject) if group.restarts_nodes() => on_targets(&["stop"]),
             (Some(Group::Pause), FaultOp::Inject) => on_targets(&["signal", "STOP"]),
             (Some(Group::Pause), FaultOp::Heal) => on_targets(&["signal", "CONT"]),
             (_, FaultOp::Inject) => on_links(

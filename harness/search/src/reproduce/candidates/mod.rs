@@ -46,7 +46,8 @@ pub enum Tactic {
     Counterexample,
     History,
     Faults,
-    Situation,
+    #[serde(rename = "situation")]
+    Case,
     Random,
 }
 
@@ -56,7 +57,7 @@ impl Tactic {
             Tactic::Counterexample => "the keys and the time window of the counterexample",
             Tactic::History => "the history up to the counterexample",
             Tactic::Faults => "the history's fault schedule with generated operations",
-            Tactic::Situation => "a case of the Raft suite",
+            Tactic::Case => "a case of the Raft suite",
             Tactic::Random => "an ordinary run of a soak",
         }
     }

@@ -171,7 +171,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     }
 
     if let Some(headline) = summary.suite_headline() {
-        let ids = Vec::from_iter(summary.situations.keys().map(|id| code(id))).join(", ");
+        let ids = Vec::from_iter(summary.varied_cases.keys().map(|id| code(id))).join(", ");
         let only_ids = format!("{}.\n\n{ids}\n", escaped(&headline));
         let cases = summary.raft_suite.as_ref().map_or(only_ids, |it| it.markdown());
         let _ = write!(out, "\n## Raft suite\n\n{cases}");

@@ -179,7 +179,8 @@ pub struct Summary {
     pub raft_suite: Option<SuiteSummary>,
     /// The runs of each case of that suite, including its variations.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub situations: BTreeMap<String, u64>,
+    #[serde(rename = "situations")]
+    pub varied_cases: BTreeMap<String, u64>,
     /// What the next soak compares itself with.
     pub memory: Memory,
 }
@@ -490,7 +491,7 @@ impl Summary {
                 || !plan.profiles.is_empty(),
             episodes: None,
             sequences: None,
-            situations: tally.situations.clone(),
+            varied_cases: tally.varied_cases.clone(),
             functions: Arc::clone(&tally.code_coverage),
             raft_suite: SuiteSummary::new(plan, tally),
         }
@@ -528,7 +529,7 @@ impl Summary {
 
     /// What the soak did with the Raft suite, if anything.
     pub fn suite_headline(&self) -> Option<String> {
-        let (runs, cases) = (self.situations.values().sum(), self.situations.len() as u64);
+        let (runs, cases) = (self.varied_cases.values().sum(), self.varied_cases.len() as u64);
         let varied = || format!("{} varied {}", plural(runs, "run"), plural(cases, "case"));
         self.raft_suite.as_ref().map(SuiteSummary::headline).or_else(|| (runs > 0).then(varied))
     }

@@ -16,7 +16,7 @@ use judge::signature::Signature;
 use results::code_coverage::CodeCoverage;
 use results::evidence::Evidence;
 use results::marks::RunTimes;
-use results::scenario::heuristics::{Heuristic, Heuristics, Named};
+use results::scenario::heuristics::{Heuristic, Heuristics};
 use results::timeline::{self, Subject};
 use results::{FaultOp, RunDir, RunVerdict, Settings, window};
 use serde::{Deserialize, Serialize};

@@ -258,7 +258,7 @@ fn record_of(finished: &Finished, place: Place, origin: &Origin, limits: Thresho
     let syscalls = finished.stats.map(|it| it.syscalls).filter(|it| *it > 0 && !record.cut_short);
     let is_dense = origin.stage.is_some_and(|it| it != judge::triage::origin::RunKind::Recoveries);
     let has_episodes = !origin.episodes.is_empty();
-    let is_ordinary = !is_dense && origin.situation.is_none();
+    let is_ordinary = !is_dense && origin.case.is_none();
     record.work = syscalls.filter(|_| is_ordinary).map(|syscalls| Work { syscalls, has_episodes });
     // Such a run has done all its work, but has tested as little.
     record.cut_short |= matches!(&finished.result, crate::run::RunResult::Judged(it) if crate::soak::tally::unexamined::is_most(it));

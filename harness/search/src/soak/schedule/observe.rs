@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use cluster::manifest::Manifest;
 use cluster::nemesis::needs::Need;
 use judge::Suspicion;
+use judge::causes::earliest;
 use judge::signature::START;
 use judge::triage::finding::StoredFinding;
 use judge::{OK_UNDER_FAULTS, signature};
@@ -275,23 +276,21 @@ fn hang_of(check: &Check) -> Option<String> {
 
 /// The reason of the first check with the run's verdict, or of the first harness failure.
 fn reason(verdict: &RunVerdict) -> String {
-    let wanted = match verdict.verdict {
-        Overall::Violation => CheckVerdict::Violation,
-        Overall::Unknown => CheckVerdict::Unknown,
+    match verdict.verdict {
+        Overall::Violation => return earliest(verdict).map_or_default(|it| it.reason),
+        Overall::Unknown => {}
         Overall::Valid => return String::new(),
         Overall::HarnessFailure => {
             let failure = verdict.harness_failures.first();
             return failure
                 .map_or(String::new(), |it| format!("while {}: {}", it.during, it.reason));
         }
-    };
+    }
+
     // A breach of the node contract may be the cause of every other undecided check.
-    let checks = || verdict.checks.iter().filter(|check| check.verdict == wanted);
+    let checks = || verdict.checks.iter().filter(|check| check.verdict == CheckVerdict::Unknown);
     let breach = checks().find(|check| check.name == "node-contract");
-    let first = match wanted {
-        CheckVerdict::Unknown => breach.or_else(|| checks().min_by_key(|it| hang_of(it).is_none())),
-        _ => checks().next(),
-    };
+    let first = breach.or_else(|| checks().min_by_key(|it| hang_of(it).is_none()));
     first.map_or(String::new(), |check| check.reason.clone())
 }
 

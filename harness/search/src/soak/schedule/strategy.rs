@@ -340,7 +340,7 @@ impl<D> Scheduler<'_, D> {
             &self.store.tally().cells[cell].work_limit[usize::from(!origin.episodes.is_empty())];
         work_limit.limit().filter(|_| {
             origin.stage != Some(RunKind::Rounds)
-                && origin.situation.is_none()
+                && origin.case.is_none()
                 && self.store.plan().cells[cell].scenario.wall_limit.is_none()
         })
     }
@@ -566,7 +566,7 @@ impl<D> Scheduler<'_, D> {
             // The episodes of a valid run are not worth their space in the log.
             let is_cited = record.is_retry() || record.verdict != Overall::Valid;
             record.origin =
-                (record.is_steered && is_cited || origin.situation.is_some()).then_some(origin);
+                (record.is_steered && is_cited || origin.case.is_some()).then_some(origin);
 
             let is_current = self.store.tally().night.is_current(record.cell, &record.system);
             let kinds = self.store.tally().groups.len();
@@ -623,7 +623,7 @@ impl<D> Scheduler<'_, D> {
 
 /// Whether a run takes the time of the Raft suite. Retries and experiments have their own.
 fn is_planned_case(run: u64, origin: &Origin) -> bool {
-    run < Record::FIRST_RETRY && origin.situation.is_some()
+    run < Record::FIRST_RETRY && origin.case.is_some()
 }
 
 /// The reason to abort the soak, if further runs would be useless.

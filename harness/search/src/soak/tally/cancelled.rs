@@ -87,7 +87,7 @@ fn cost_ms(record: &Record) -> Option<u64> {
 
 fn length(record: &Record) -> Length {
     match &record.origin {
-        Some(origin) if origin.situation.is_some() => Length::Case,
+        Some(origin) if origin.case.is_some() => Length::Case,
         Some(origin) if origin.stage == Some(RunKind::Rounds) => Length::Rounds,
         _ => Length::Ordinary,
     }
@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn only_a_cancelled_run_that_cost_many_times_as_much_keeps_a_soak_from_passing() {
         let random = |seconds| costing(seconds, record(0, Valid, &[]));
-        let origin = Some(Origin { situation: Some("figure-8".into()), ..Origin::fresh(1) });
+        let origin = Some(Origin { case: Some("figure-8".into()), ..Origin::fresh(1) });
         let case = Record { origin, ..random(4) };
 
         for (finished, cancelled_s, passes) in [

@@ -18,7 +18,7 @@ pub struct CaseTally {
 
 impl Cases {
     pub(super) fn add(&mut self, record: &Record) {
-        let Some(Origin { situation: Some(id), attempt: Some(_), .. }) = &record.origin else {
+        let Some(Origin { case: Some(id), attempt: Some(_), .. }) = &record.origin else {
             return;
         };
         let case = self.0.entry(id.clone()).or_default();

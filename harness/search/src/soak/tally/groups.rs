@@ -35,7 +35,7 @@ impl FirstRun {
         let Some((origin, path)) = self.origin.as_ref().zip(self.scenario()) else {
             return self.seed.to_string();
         };
-        match &origin.situation {
+        match &origin.case {
             // The soak's directory and the seed suffice to repeat a case.
             Some(id) if path.starts_with("situations") => {
                 format!("{} (in the Raft suite's case {id})", origin.seed)
@@ -49,7 +49,7 @@ impl FirstRun {
         let folder = match self.origin.as_ref()? {
             origin if !origin.episodes.is_empty() => "episodes",
             origin if !origin.omitted.is_empty() || !origin.damped.is_empty() => "damped",
-            origin if origin.situation.is_some() => "situations",
+            origin if origin.case.is_some() => "situations",
             origin if origin.stage.is_some() => "stages",
             _ => "branches",
         };
