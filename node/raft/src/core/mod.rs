@@ -203,6 +203,8 @@ pub struct Raft {
     pending_transfer: Option<Transfer>,
     /// Whether there may be unsent entries.
     replication_due: bool,
+    /// The term of the AppendEntries that is being handled, for the trace.
+    request_term: Option<Term>,
 
     seeded: Seeded,
     effects: Vec<Effect>,
@@ -272,6 +274,7 @@ impl Raft {
             proposals: BTreeMap::new(),
             pending_transfer: None,
             replication_due: false,
+            request_term: None,
             seeded: Seeded::default(),
             effects: Vec::new(),
         };
@@ -449,9 +452,9 @@ impl Raft {
                 self.reject_old_term(from, Index(0), round);
             }
             MessageBody::AppendEntries { prev_index, prev_term, entries, commit, round } => {
-                self.seeded.request_term = (term < self.term).then_some(term);
+                self.request_term = Some(term);
                 self.on_append_entries(from, (prev_index, prev_term), entries, commit, round);
-                self.seeded.request_term = None;
+                self.request_term = None;
             }
             MessageBody::InstallSnapshot { snapshot, total_bytes, offset, chunk, round } => {
                 self.on_install_snapshot(from, &snapshot, total_bytes, (offset, &chunk), round);

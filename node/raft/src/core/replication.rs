@@ -264,7 +264,7 @@ impl Raft {
             }
             self.persist_log(Record::Append { index, entry });
         }
-        let request_term = self.seeded.request_term.map(|term| term.0);
+        let request_term = self.request_term.map(|term| term.0);
         self.trace(Append { src, ents: self.log.traced(first), request_term });
         if has_configuration {
             // A configuration takes effect when it is appended, not when it commits.

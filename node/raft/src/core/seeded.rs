@@ -36,8 +36,6 @@ pub(super) struct Seeded {
     is_vote_deferred: bool,
     /// [`Bug::VoteTorn`]: the candidate of the last vote that was written.
     last_candidate: Option<NodeId>,
-    /// [`Bug::OldLeaderAccepted`]: the term of the request in progress, if it is an earlier one.
-    pub(super) request_term: Option<Term>,
     /// [`Bug::DeposedLeaderSends`]: the term that this node led, and each follower's match index.
     old_senders: Vec<(Term, NodeId, Index)>,
     /// [`Bug::AckBeforeWrite`]: the unwritten records, and their size in bytes.

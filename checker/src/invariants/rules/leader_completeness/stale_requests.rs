@@ -14,12 +14,14 @@ use crate::invariants::outcome::violation::Violations;
 use crate::invariants::place::{NodeIndex, Place};
 use crate::invariants::rules::monitor::{AllTraces, Monitor, Traced};
 use crate::invariants::rules::wrong_step::WrongStep;
-use crate::invariants::table::{Invariant, Rule};
+use crate::invariants::table::{Clause, Invariant, Rule};
 
 #[derive(Debug, Default)]
 pub(crate) struct StaleRequests {
     /// The last vote that each incarnation granted, and its term.
     votes: BTreeMap<NodeIndex, (Place, u64)>,
+    /// Whether any follower's `append` had a `request_term`. `None` before the first one.
+    has_terms: Option<bool>,
     violations: Violations,
 }
 
@@ -30,6 +32,12 @@ impl Monitor for StaleRequests {
         let Traced { node, event, cluster } = traced;
         if !cluster.input.shows_requests() || cluster.has_several_leaders {
             return;
+        }
+
+        if let TraceKind::Append(append) = &event.kind
+            && append.src != event.head.node
+        {
+            *self.has_terms.get_or_insert_default() |= append.request_term.is_some();
         }
 
         let (term, place) = (event.head.term, traced.place());
@@ -71,5 +79,9 @@ impl Monitor for StaleRequests {
 
     fn finish(&mut self, all: AllTraces<'_>) -> Judgement {
         Judgement::of_steps(&self.violations, all.gaps)
+    }
+
+    fn unchecked(&self) -> Vec<Clause> {
+        Vec::from_iter((self.has_terms == Some(false)).then_some(Clause::CurrentRequests))
     }
 }
