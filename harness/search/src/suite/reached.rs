@@ -649,7 +649,9 @@ pub(crate) fn compacted_vote(record: &Record) -> Reached {
 
     let end = |node| record.at(node, *period.end()).end();
     let is_up_to_date = [2, 5].into_iter().all(|node| end(node) <= end(3));
-    let refuses = |node| elections::refusals(record, node, 3, &period) >= REFUSALS_MIN;
+    // A voter with an equal log may prefer itself, as with election priorities.
+    let refuses =
+        |node| end(node) < end(3) && elections::refusals(record, node, 3, &period) >= REFUSALS_MIN;
     require(
         is_up_to_date && [2, 5].into_iter().any(refuses),
         "the node with the empty log did not win",
