@@ -108,7 +108,7 @@ const MEANINGS: &[Meaning] = &[
     Meaning {
         name: "durable-before-sent",
         question: "whether nodes persisted state before acting on it",
-        expected: "nodes persist state before acting on it",
+        expected: "nodes persist state before acting on it, and keep it",
         violated: "Durability violated: a node acted on state before persisting it, or lost \
                    persisted state. A crash can lose a vote or an acknowledged write.",
         remedy: Remedy::Traces,

@@ -220,7 +220,7 @@ table! {
             MissingEntry "missing-entry": Damage, LEADER_COMPLETENESS, [EventLog Observed StateLines Facts Samples];
         }
         Restriction "the election restriction", "vote" {
-            /// A node votes for a log that is behind its own durable one.
+            /// A node votes for a log that is behind its own durable one. In state lines, a winner must have needed that vote.
             VoteForStaleLog "vote-for-stale-log": Step, GRANT_VOTE, [EventLog Observed StateLines Facts];
         }
         CurrentRequests "requests of an earlier term", "append" {

@@ -254,7 +254,7 @@ impl Script {
                 node: node.clone(),
                 inc: *incarnation,
                 seq: *seq,
-                t_ns: 0,
+                t_ns: self.steps.len() as i64,
                 term: *term,
             };
             let fact = Fact { begins_line: nth == 0, ..Fact::default() };

@@ -34,6 +34,18 @@ fn the_wrong_step_is_not_the_event_that_confirms_it() {
 }
 
 #[test]
+fn the_first_of_several_votes_for_a_stale_log_is_blamed() {
+    let votes = ["n1: t2 state follower n3 1.1 2.1", "n2: t2 state follower n3 1.1 2.1"];
+    for [first, second] in [votes, [votes[1], votes[0]]] {
+        let script = format!(
+            "with lines\nn1,n2: t1 state follower 1.1 2.1\nn3: t2 state candidate n3 1.1\n{first}\n{second}"
+        );
+        let found = violation(&script, Rule::VoteForStaleLog);
+        assert_eq!(found.step_events()[0].node.to_string(), first[..2], "{found:?}");
+    }
+}
+
+#[test]
 fn the_citation_follows_what_happened() {
     let committed = format!("{ELECTED}\nn1: state leader n1 1.1 2.1 3.1 commit=3 match=3,0,3");
     let lines = |more: &str| format!("{committed}\n{more}");

@@ -185,7 +185,7 @@ fn unexamined(page: &mut Page, verdict: &RunVerdict) {
         .iter()
         .find(|it| it.name == "observers" && it.verdict == CheckVerdict::Unknown)
     {
-        page.paragraph(0, &format!("The observers missed events: {}.", check.reason));
+        page.paragraph(0, &format!("Some observed events could not be judged: {}.", check.reason));
         page.gap();
     }
 

@@ -51,8 +51,8 @@ struct Candidacy {
     by_voters: Vec<(End, Place)>,
     /// The greatest end in the candidate's `vote` and `leader` events.
     advertised: Option<End>,
-    /// The log end of each voter that reported (0, 0) for the candidate.
-    blind: BTreeMap<NodeIndex, (End, Place)>,
+    /// The log end of each voter that reported (0, 0) for the candidate, with its vote and the time.
+    blind: BTreeMap<NodeIndex, (End, Place, i64)>,
 }
 
 #[derive(Debug, Default)]
@@ -120,8 +120,9 @@ impl ElectionRestriction {
         let place = Place::new(node, &event.head);
         let candidate = cluster.names.find(&vote.cand).filter(|_| end == (0, 0));
         if let Some(candidacy) = candidate.and_then(|it| self.candidacies.get_mut(&(term, it))) {
-            let known = candidacy.blind.entry(node).or_insert((least, place));
-            *known = (*known).max((least, place));
+            let vote = (least, place, event.head.t_ns);
+            let known = candidacy.blind.entry(node).or_insert(vote);
+            *known = (*known).max(vote);
         }
         let violations = match end {
             (0, 0) => self.with_zero_end.entry(node).or_default(),
@@ -250,15 +251,17 @@ impl ElectionRestriction {
     pub(crate) fn judge_blind_votes(&mut self, cluster: &Cluster, gaps: &mut Gaps) {
         let mut has_judged = None;
         for (&(term, candidate), candidacy) in &self.candidacies {
-            let Some(&(held, place)) = candidacy.blind.values().max() else { continue };
+            if candidacy.blind.is_empty() {
+                continue;
+            }
             let advertised = candidacy.advertised.filter(|_| !cluster.supply.is_early("vote"));
             *has_judged.get_or_insert(self.reports_ends != 0) |= advertised.is_some();
 
-            let Some(end) = advertised.filter(|end| *end < held && !cluster.has_several_leaders)
-            else {
-                continue;
-            };
-            let newer = candidacy.blind.iter().filter(|(_, (own, _))| end < *own);
+            let Some(end) = advertised.filter(|_| !cluster.has_several_leaders) else { continue };
+            let newer = candidacy.blind.iter().filter(|(_, (own, ..))| end < *own);
+            // A later vote may only record the winner.
+            let first = newer.clone().map(|(_, it)| *it).min_by_key(|&(.., time)| time);
+            let Some((held, place, _)) = first else { continue };
             let newer = newer.fold(0, |set, (voter, _)| set | 1 << voter);
             let need = match cluster.may_be_adopted(term, candidate) {
                 true => self.winners.need(term, candidate, newer, cluster),
