@@ -19,6 +19,8 @@ const (
 func (n *node) watchCauses() {
 	// With a workaround, the same state would be a new bug.
 	stepsDown := ww.Option(n.Launch, "step_down_on_removal", true)
+	config := n.config()
+	hasNoQuota, appliedAtStart := config.MaxCommittedSizePerReady == 0 && config.MaxSizePerMsg == 0, n.applied
 	samples := map[string]int{}
 	sample := func(cause string, holds bool) {
 		if samples[cause]++; !holds {
@@ -38,5 +40,6 @@ func (n *node) watchCauses() {
 		}
 		sample("a removed leader keeps leading", status.RaftState == raft.StateLeader && !isMember && !stepsDown)
 		sample("a member needs a snapshot that does not list it", isUnlisted && !n.renewsSnapshots)
+		sample("a quota of zero bytes lets no entry be applied", hasNoQuota && n.applied == appliedAtStart && get(status.Commit) > n.applied)
 	})
 }

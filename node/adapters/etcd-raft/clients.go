@@ -155,9 +155,15 @@ func (n *node) confChange(changes []string) raftpb.ConfChangeI {
 
 // leaveJoint proposes the end of a joint configuration, whichever leader has begun it.
 func (n *node) leaveJoint() {
-	if n.raft.BasicStatus().RaftState == raft.StateLeader && n.isJoint() && !n.hasUnappliedChange() {
-		_ = n.raft.ProposeConfChange(&raftpb.ConfChangeV2{}) // The next tick repeats a dropped proposal.
+	if n.raft.BasicStatus().RaftState != raft.StateLeader || !n.isJoint() || n.hasUnappliedChange() {
+		return
 	}
+	var change raftpb.ConfChangeI = &raftpb.ConfChangeV2{}
+	// With a transition, an empty change asks for another joint configuration, which validation must refuse.
+	if !n.serializesChanges && !ww.Option(n.Launch, "guard_empty_changes", true) && n.Rand.IntN(2) == 0 {
+		change = n.confChange(nil)
+	}
+	_ = n.raft.ProposeConfChange(change) // The next tick repeats a dropped proposal.
 }
 
 func (n *node) hasUnappliedChange() bool {

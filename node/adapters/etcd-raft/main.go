@@ -146,20 +146,22 @@ func start(host *ww.Node) ww.Handler {
 func (n *node) config() *raft.Config {
 	config := &raft.Config{
 		ID: n.id(n.ID), Storage: n.storage, Applied: n.applied,
-		ElectionTick:             int(n.Timing.ElectionMin * ticksPerHeartbeat / n.Timing.Heartbeat),
-		HeartbeatTick:            ticksPerHeartbeat,
-		MaxSizePerMsg:            ww.Option[uint64](n.Launch, "max_append_bytes", 1<<20),
-		MaxInflightMsgs:          ww.Option(n.Launch, "max_inflight_messages", 64),
-		MaxCommittedSizePerReady: math.MaxUint64,
-		PreVote:                  ww.Option(n.Launch, "pre_vote", true),
-		CheckQuorum:              ww.Option(n.Launch, "check_quorum", true),
-		AsyncStorageWrites:       n.asyncStorage,
-		StepDownOnRemoval:        ww.Option(n.Launch, "step_down_on_removal", true),
+		ElectionTick:       int(n.Timing.ElectionMin * ticksPerHeartbeat / n.Timing.Heartbeat),
+		HeartbeatTick:      ticksPerHeartbeat,
+		MaxSizePerMsg:      ww.Option[uint64](n.Launch, "max_append_bytes", 1<<20),
+		MaxInflightMsgs:    ww.Option(n.Launch, "max_inflight_messages", 64),
+		PreVote:            ww.Option(n.Launch, "pre_vote", true),
+		CheckQuorum:        ww.Option(n.Launch, "check_quorum", true),
+		AsyncStorageWrites: n.asyncStorage,
+		StepDownOnRemoval:  ww.Option(n.Launch, "step_down_on_removal", true),
 
 		DisableProposalForwarding:   !n.forwarding,
 		DisableConfChangeValidation: n.serializesChanges,
 	}
 
+	if ww.Option(n.Launch, "unlimited_apply", true) {
+		config.MaxCommittedSizePerReady = math.MaxUint64
+	}
 	if limit := ww.Option[uint64](n.Launch, "max_bytes", 0); limit > 0 {
 		config.MaxSizePerMsg = min(config.MaxSizePerMsg, limit)
 		config.MaxInflightBytes, config.MaxCommittedSizePerReady = limit, limit

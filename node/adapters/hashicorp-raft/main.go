@@ -82,6 +82,9 @@ func start(launch *ww.Launch) *node {
 	config.HeartbeatTimeout = ww.Milliseconds(launch.Timing.ElectionMin)
 	config.ElectionTimeout = config.HeartbeatTimeout
 	config.LeaderLeaseTimeout = config.HeartbeatTimeout
+	if ww.Option(launch, "short_lease", false) {
+		config.LeaderLeaseTimeout /= 2
+	}
 	config.CommitTimeout = ww.Milliseconds(launch.Timing.Heartbeat)
 	config.SnapshotThreshold = ww.Option[uint64](launch, "snapshot_entries", 1000)
 	config.SnapshotInterval = 200 * time.Millisecond

@@ -83,13 +83,16 @@ public final class Main {
         // By default, a deposed leader does not campaign for ten seconds.
         properties.set("raft.server.leaderelection.leader.step-down.wait-time", electionTimeout);
 
-        // Only whole segments are purged, and a follower needs a snapshot only after a purge.
-        properties.set("raft.server.snapshot.auto.trigger.enabled", "true");
-        properties.set("raft.server.snapshot.auto.trigger.threshold", "" + options.get("snapshot_entries"));
-        properties.set("raft.server.log.purge.upto.snapshot.index", "true");
-        properties.set("raft.server.log.purge.gap", "1");
-        properties.set("raft.server.log.segment.size.max", "2KB");
-        properties.set("raft.server.log.preallocated.size", "2KB");
+        String snapshotEntries = "" + options.get("snapshot_entries");
+        if (!snapshotEntries.equals("0")) {
+            // Only whole segments are purged, and a follower needs a snapshot only after a purge.
+            properties.set("raft.server.snapshot.auto.trigger.enabled", "true");
+            properties.set("raft.server.snapshot.auto.trigger.threshold", snapshotEntries);
+            properties.set("raft.server.log.purge.upto.snapshot.index", "true");
+            properties.set("raft.server.log.purge.gap", "1");
+            properties.set("raft.server.log.segment.size.max", "2KB");
+            properties.set("raft.server.log.preallocated.size", "2KB");
+        }
 
         for (String key : System.getProperties().stringPropertyNames()) {
             if (key.startsWith("raft.")) properties.set(key, System.getProperty(key));

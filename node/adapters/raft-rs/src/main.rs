@@ -208,6 +208,7 @@ impl Replica {
             self.node.report_snapshot(peer, SnapshotStatus::Finish);
         }
         self.causes.tick(io, &self.node.raft);
+        calls::prefer_last_node(&io.launch, &mut self.node);
         clients::leave_joint(&mut self.node, &self.state.members);
         if is_set(&io.launch, "random_calls") && io.random(0..TICKS_PER_CALL) == 0 {
             calls::make_one(io, &mut self.node);
