@@ -46,6 +46,16 @@ fn the_first_of_several_votes_for_a_stale_log_is_blamed() {
 }
 
 #[test]
+fn a_repeated_vote_is_blamed_at_its_first_grant() {
+    let step = |more: &str| {
+        let script =
+            format!("n3: t1 store 1.1; t2 vote n3 1.1\nn2: t1 store 1.1 2.1; t2 vote n3{more}");
+        violation(&script, Rule::VoteForStaleLog).step_events()[0].seq
+    };
+    assert_eq!(step("; vote n3"), step(""));
+}
+
+#[test]
 fn the_citation_follows_what_happened() {
     let committed = format!("{ELECTED}\nn1: state leader n1 1.1 2.1 3.1 commit=3 match=3,0,3");
     let lines = |more: &str| format!("{committed}\n{more}");

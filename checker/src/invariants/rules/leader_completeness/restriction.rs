@@ -120,9 +120,8 @@ impl ElectionRestriction {
         let place = Place::new(node, &event.head);
         let candidate = cluster.names.find(&vote.cand).filter(|_| end == (0, 0));
         if let Some(candidacy) = candidate.and_then(|it| self.candidacies.get_mut(&(term, it))) {
-            let vote = (least, place, event.head.t_ns);
-            let known = candidacy.blind.entry(node).or_insert(vote);
-            *known = (*known).max(vote);
+            // `least` only falls within a term, so a repeated vote proves nothing more.
+            candidacy.blind.entry(node).or_insert((least, place, event.head.t_ns));
         }
         let violations = match end {
             (0, 0) => self.with_zero_end.entry(node).or_default(),
