@@ -233,3 +233,37 @@ fn the_story_does_not_depend_on_the_wording_of_sentences() {
     let story = |page: &str| between(page, "<ol class=\"outline\">", "</ol>").to_owned();
     assert_eq!(story(&report::of_run(&run, &verdict, &[], &[], &never()).unwrap()), story(&page()));
 }
+
+#[test]
+fn a_stall_that_ended_before_the_finding_is_told_rather_than_later_ones() {
+    let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/run");
+    let copy = tempfile::tempdir().unwrap();
+    for name in ["run.json", "history.jsonl", "verdict.json"] {
+        std::fs::copy(recorded.join(name), copy.path().join(name)).unwrap();
+    }
+
+    // Each stall covers the write at n1. Only the first ends before the stale read.
+    let mut records = Vec::new();
+    for id in 0..6_u64 {
+        let (from, to) = (1_400_000_000 + id * 1_000_000, if id == 0 { 1_476 } else { 2_400 });
+        for (time, op) in [(from, "inject"), (from, "evidence"), (to * 1_000_000, "heal")] {
+            let evidence =
+                (op == "evidence").then(|| json!({"effective": true, "thread_of": "n1"}));
+            let record = json!({
+                "id": id, "time": time, "op": op, "fault": "stall", "targets": ["n1"],
+                "params": {}, "trigger": "schedule", "evidence": evidence,
+            });
+            records.push((time, format!("{record}\n")));
+        }
+    }
+    records.sort_by_key(|(time, _)| *time);
+    let log = String::from_iter(records.into_iter().map(|(_, line)| line));
+    std::fs::write(copy.path().join("faults.jsonl"), log).unwrap();
+
+    let run = RunDir::open(copy.path()).unwrap();
+    let verdict = RunVerdict::read(&run.verdict()).unwrap();
+    let check = verdict.checks.iter().find(|it| it.name == "linearizable").unwrap();
+    let manifest = results::RunManifest::read(&run.manifest()).unwrap();
+    let story = report::story::Story::of(&run, &manifest, check);
+    assert_eq!(Vec::from_iter(story.steps.iter().filter_map(|it| it.fault)), [0, 5]);
+}

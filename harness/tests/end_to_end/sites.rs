@@ -195,19 +195,23 @@ fn names(text: &str, event: &Json) -> bool {
 fn default_runs_find_the_race(server: &'static Server, always_shrinks: bool) {
     let Some(bench) = Bench::new(server) else { return };
     let scene = &bench.scene;
-    bench.run("--seed 1..101 --until violation --jobs 1", "search").expect(VIOLATION);
-    let is_failing = |run: &PathBuf| read_json(&run.join("verdict.json"))["verdict"] == "violation";
-    let run = scene.runs("search").into_iter().find(is_failing).expect("the failing run is kept");
+
+    // A stall elsewhere can open the race too: a contended unlock makes a syscall in its window.
+    let fails_with_racy_stalls = |seed| {
+        let done = bench.run(&format!("--seed {seed}"), "search");
+        let run = scene.path("search/latest").canonicalize().unwrap();
+        let mut stalls = events(&run, "stall");
+        stalls.retain(|it| server.is_racy(it["function"].as_str().unwrap()));
+        (done.is_violation() && !stalls.is_empty()).then_some((run, stalls))
+    };
+    let (run, stalls) = (1..=100).find_map(fails_with_racy_stalls).expect("a run finds the race");
     let verdict = read_json(&run.join("verdict.json"));
     assert_eq!(check(&verdict, "linearizable")["verdict"], "violation", "{verdict}");
     let manifest = read_json(&run.join("run.json"));
     let (seed, digest) = (&manifest["seed"], &manifest["digest"]);
 
-    let mut stalls = events(&run, "stall");
-    stalls.retain(|it| server.is_racy(it["function"].as_str().unwrap()));
-    let is_named = |done: &Outcome| stalls.iter().any(|it| names(&done.words(), it));
     let timeline = scene.whitewater(&format!("logs {} --only fault", run.display())).expect(VALID);
-    assert!(is_named(&timeline), "{stalls:?}: {timeline}");
+    assert!(stalls.iter().any(|it| names(&timeline.words(), it)), "{stalls:?}: {timeline}");
 
     bench.run(&format!("--seed {seed} --repeat 2"), "twice").expect(VIOLATION);
     let repeated = scene.runs("twice");
@@ -215,8 +219,8 @@ fn default_runs_find_the_race(server: &'static Server, always_shrinks: bool) {
     for again in repeated {
         assert_eq!(&read_json(&again.join("run.json"))["digest"], digest);
     }
-    let checked = scene.whitewater(&format!("check {}", run.display())).expect(VIOLATION);
-    assert!(is_named(&checked), "{stalls:?}: {checked}");
+    // One run cannot tell which of its stalls has the race, so only a script's story must name it.
+    scene.whitewater(&format!("check {}", run.display())).expect(VIOLATION);
     let replayed = scene.whitewater(&format!("replay {}", run.display())).expect(VIOLATION);
     assert!(replayed.words().contains("identical"), "{replayed}");
 

@@ -90,7 +90,9 @@ pub(super) fn chosen(
         // State is lost in the first restart after it was written. Of other faults, the latest count.
         let is_after_write = *reason == Reason::Restart && it.from >= scope.begin;
         let order = if is_after_write { it.from } else { u64::MAX - it.from };
-        (*reason, !it.is_outage(), !is_after_write, it.lost_writes.is_empty(), order)
+        // Most races do their damage when the stalled thread goes on with what it had read.
+        let is_held = it.group == Some(Group::Stall) && it.to > scope.end;
+        (*reason, !it.is_outage(), !is_after_write, it.lost_writes.is_empty(), is_held, order)
     });
 
     let mut told: Vec<&Candidate<'_>> = Vec::new();
