@@ -97,6 +97,27 @@ json_t *ww_not_leader(const struct ww_launch *launch, int leader);
 json_t *ww_status(const struct ww_launch *launch, const char *role, uint64_t term, int leader,
                   uint64_t commit, uint64_t applied);
 
+// Ticker: the timer of a library that counts ticks. It sleeps through those that only count. Times
+// may have any unit. Use it under the library's lock.
+
+struct ww_ticker {
+    int64_t period;
+    int64_t next;
+    // The number of ticks from `next` on that ww_ticker_deadline has put off.
+    int64_t deferred;
+};
+
+// The first tick is one period from now.
+struct ww_ticker ww_ticker_new(int64_t now, int64_t period);
+
+// The time of the next tick that can act. `idle` is a number of ticks that certainly cannot, unless
+// an input comes first. Too low a number costs only time.
+int64_t ww_ticker_deadline(struct ww_ticker *ticker, int64_t idle);
+
+// The number of ticks to make now, before any input. A paused process gets no ticks, so each period
+// beyond the deadline cancels an idle one.
+int64_t ww_ticker_due(struct ww_ticker *ticker, int64_t now);
+
 // Store: the state machine for read, write and cas. Thread-safe.
 
 struct ww_store;

@@ -44,12 +44,13 @@ func (n *Node) runLockstep() {
 	// Steps are sequential, and idle threads would spend a quarter of the CPU time looking for work.
 	runtime.GOMAXPROCS(1)
 
-	s := &stepper{out: bufio.NewWriter(os.Stdout)}
+	s := &stepper{out: bufio.NewWriter(rawPipe(syscall.Stdout))}
 	n.now = func() time.Duration { return s.step.Now }
 	n.send = func(message envelope) { s.effect(message) }
-	eachLine(os.Stdin, func(line []byte) {
+	eachLine(rawPipe(syscall.Stdin), func(line []byte) {
 		s.step, s.effects = Decode[step](line), 0
 		s.haltIfDue()
+		n.tick(s)
 		for len(s.pending) > 0 && s.pending[0].sync <= s.step.Synced {
 			next := s.pending[0]
 			s.pending = s.pending[1:]
@@ -63,7 +64,7 @@ func (n *Node) runLockstep() {
 		if deadline, exists := n.fireTimers(); exists {
 			idle["wake_ns"] = deadline
 		}
-		Must(s.out.Write(encodeLine(Fields{"idle": idle})))
+		s.print(Fields{"idle": idle})
 		Check(s.out.Flush())
 	})
 }
@@ -74,9 +75,13 @@ func (s *stepper) effect(effect any) {
 	if s == nil {
 		return
 	}
-	Must(s.out.Write(encodeLine(effect)))
+	s.print(effect)
 	s.effects++
 	s.haltIfDue()
+}
+
+func (s *stepper) print(line any) {
+	Must(s.out.Write(append(appendJSON(s.out.AvailableBuffer(), line), '\n')))
 }
 
 // failIf reports an injected disk error, and ends the process as a real one would.

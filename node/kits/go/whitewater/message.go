@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"strconv"
 )
 
 const protocolVersion = 1
@@ -57,20 +58,25 @@ func (r *Request) Reply(reply Reply) {
 
 // dispatch answers hello and invalid requests, and passes all others to handle.
 func dispatch(launch *Launch, features []string, message envelope, send func(envelope), handle func(*Request)) {
-	var header struct {
-		MsgID *uint64 `json:"msg_id"`
+	// The outer MsgID hides the request's, and tells 0 from none.
+	var parsed struct {
+		Request
+		MsgID json.RawMessage `json:"msg_id"`
 	}
-	hasID := json.Unmarshal(message.Body, &header) == nil && header.MsgID != nil
-	request := &Request{Body: message.Body, respond: func(reply Reply) {
+	err := json.Unmarshal(message.Body, &parsed)
+	id, idErr := strconv.ParseUint(string(parsed.MsgID), 10, 64)
+	hasID := idErr == nil
+
+	request := &parsed.Request
+	request.Client, request.MsgID, request.Body = message.Src, id, message.Body
+	request.respond = func(reply Reply) {
 		body := Reply{}
 		maps.Copy(body, reply)
 		if hasID {
-			body["in_reply_to"] = header.MsgID
+			body["in_reply_to"] = id
 		}
 		send(envelope{launch.ID, message.Src, Encode(body)})
-	}}
-	err := json.Unmarshal(message.Body, request)
-	request.Client = message.Src
+	}
 	switch {
 	case err != nil || !hasID || !request.validate(launch):
 		request.Reply(Error(MalformedRequest, "missing or invalid field"))
@@ -127,14 +133,3 @@ func (r Reply) withLeader(leader string) Reply {
 	}
 	return r
 }
-
-// Encode returns the JSON encoding of a value.
-func Encode(value any) []byte { return Must(json.Marshal(value)) }
-
-// Decode parses the output of Encode.
-func Decode[T any](text []byte) (value T) {
-	Check(json.Unmarshal(text, &value))
-	return value
-}
-
-func encodeLine(value any) []byte { return append(Encode(value), '\n') }

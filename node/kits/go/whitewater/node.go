@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -33,8 +34,16 @@ type Node struct {
 	now      func() time.Duration
 	send     func(envelope)
 	timers   []*timer // Sorted by deadline.
+	ticks    *ticks
 
 	stateLines StateLines
+}
+
+// ticks holds the arguments of Node.Ticks.
+type ticks struct {
+	*Ticker
+	tick func()
+	idle func() int
 }
 
 type timer struct {
@@ -104,6 +113,33 @@ func (n *Node) Every(period time.Duration, fire func()) {
 	})
 }
 
+// Ticks is Every for a library that counts ticks; call it once. idle returns a number of ticks that
+// will only count, unless an input comes first. They cost no step, and precede the next input.
+func (n *Node) Ticks(period time.Duration, tick func(), idle func() int) {
+	n.ticks = &ticks{NewTicker(n.now(), period), tick, idle}
+}
+
+// tick makes the due ticks. steps is nil in real time.
+func (n *Node) tick(steps *stepper) {
+	if n.ticks == nil {
+		return
+	}
+
+	idle, isActive := n.ticks.Due(n.now())
+	for range idle {
+		n.ticks.tick()
+	}
+	if steps != nil && steps.effects > 0 {
+		fmt.Fprintln(os.Stderr, "whitewater: a tick that was called idle has acted, and may be late")
+	}
+	if isActive {
+		n.ticks.tick()
+	}
+	if idle > 0 || isActive {
+		n.printState()
+	}
+}
+
 // ElectionTimeout draws a timeout from the configured range.
 func (n *Node) ElectionTimeout() time.Duration {
 	low, high := Milliseconds(n.Timing.ElectionMin), Milliseconds(n.Timing.ElectionMax)
@@ -111,17 +147,22 @@ func (n *Node) ElectionTimeout() time.Duration {
 }
 
 // fireTimers fires the expired timers and returns the next deadline, if any.
-func (n *Node) fireTimers() (time.Duration, bool) {
-	for now := n.now(); len(n.timers) > 0; {
+func (n *Node) fireTimers() (deadline time.Duration, exists bool) {
+	for now := n.now(); len(n.timers) > 0 && n.timers[0].deadline <= now; {
 		next := n.timers[0]
-		if next.deadline > now {
-			return next.deadline, true
-		}
 		n.timers = n.timers[1:]
 		next.fire()
 		n.printState()
 	}
-	return 0, false
+
+	deadline = math.MaxInt64
+	if len(n.timers) > 0 {
+		deadline = n.timers[0].deadline
+	}
+	if n.ticks != nil {
+		deadline = min(deadline, n.ticks.Deadline(n.ticks.idle()))
+	}
+	return deadline, deadline < math.MaxInt64
 }
 
 func (n *Node) boot(launch *Launch) {

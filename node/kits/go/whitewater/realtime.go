@@ -87,8 +87,10 @@ func (n *Node) loop(inbox <-chan func()) {
 			if !open {
 				return
 			}
+			n.tick(nil)
 			task()
 		case <-wake:
+			n.tick(nil)
 		}
 	}
 }

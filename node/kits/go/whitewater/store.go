@@ -42,6 +42,12 @@ func (s Store) Read(key json.RawMessage) Reply {
 
 // canonical returns the same text for values that are equal as JSON.
 func canonical(value json.RawMessage) string {
+	last := len(value) - 1
+	isPlainString := last > 0 && value[0] == '"' && value[last] == '"' && isPlain(value[1:last])
+	if isDigits := len(bytes.Trim(value, "0123456789")) == 0; isPlainString || isDigits {
+		return string(value)
+	}
+
 	decoder := json.NewDecoder(bytes.NewReader(value))
 	decoder.UseNumber()
 	var parsed any

@@ -18,6 +18,7 @@ type Trace struct {
 	launch *Launch
 	file   *os.File // Nil in lockstep, where events are effects.
 	seq    uint64
+	line   Fields // Reused by each event.
 }
 
 // OpenTrace returns this incarnation's trace, or nil if tracing is disabled. Call it once.
@@ -25,7 +26,7 @@ func OpenTrace(launch *Launch) *Trace {
 	if launch.Trace == nil {
 		return nil
 	}
-	t := &Trace{launch: launch}
+	t := &Trace{launch: launch, line: Fields{}}
 	if launch.steps == nil {
 		t.file = Must(os.OpenFile(*launch.Trace, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644))
 	}
@@ -40,7 +41,11 @@ func (t *Trace) Event(term uint64, event string, fields Fields) {
 	}
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
-	line := Fields{"v": 1, "node": t.launch.ID, "inc": t.launch.Incarnation, "seq": t.seq, "term": term, "ev": event}
+
+	line := t.line
+	clear(line)
+	line["v"], line["node"], line["inc"] = 1, t.launch.ID, t.launch.Incarnation
+	line["seq"], line["term"], line["ev"] = t.seq, term, event
 	maps.Copy(line, fields)
 	t.seq++
 	if steps := t.launch.steps; steps != nil {
@@ -101,7 +106,7 @@ func (e Entry) Next(term uint64, kind string, payload []byte) Entry {
 
 // MarshalJSON encodes the entry as an element of "ents" or "tail".
 func (e Entry) MarshalJSON() ([]byte, error) {
-	return Encode([]any{e.Index, e.Term, e.Kind, e.Chain}), nil
+	return Encode(e), nil
 }
 
 // Hash returns a hash in the trace's format.

@@ -1,5 +1,5 @@
-// Runs the commands of raft_log.py on the C kit's Raft log. It is C++, to test the header in that
-// language.
+// Runs the commands of raft_log.py and ticker.py on the C kit. It is C++, to test the header in
+// that language.
 #include <whitewater.h>
 
 #include <iostream>
@@ -11,7 +11,18 @@ static void print_entry(const ww_entry &entry) {
     std::cout << ' ' << entry.index << ':' << entry.term << ':' << data;
 }
 
+static int run_ticker() {
+    ww_ticker ticker = ww_ticker_new(0, 10);
+    for (int64_t now, idle; std::cin >> now >> idle;) {
+        int64_t due = ww_ticker_due(&ticker, now);
+        std::cout << due << ' ' << ww_ticker_deadline(&ticker, idle) << std::endl;
+    }
+    return 0;
+}
+
 int main(int argc, char **argv) {
+    if (std::string(argv[1]) == "ticker") return run_ticker();
+
     const ww_launch *launch = ww_launch_read(argc, argv);
     ww_log *log = ww_log_open(launch, true);
 

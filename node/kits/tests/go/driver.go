@@ -1,4 +1,4 @@
-// Runs the commands of raft_log.py on the Go kit's Raft log.
+// Runs the commands of raft_log.py and ticker.py on the Go kit.
 package main
 
 import (
@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"strings"
+	"time"
 
 	ww "my-raft/whitewater"
 )
@@ -14,7 +15,28 @@ func printEntry(entry ww.LogEntry) {
 	fmt.Printf(" %d:%d:%s", entry.Index, entry.Term, entry.Data)
 }
 
+func runTicker() {
+	ticker := ww.NewTicker(0, 10)
+	for {
+		var now time.Duration
+		var idle int
+		if _, err := fmt.Scan(&now, &idle); err != nil {
+			return
+		}
+		due, isActive := ticker.Due(now)
+		if isActive {
+			due++
+		}
+		fmt.Println(due, int64(ticker.Deadline(idle)))
+	}
+}
+
 func main() {
+	if os.Args[1] == "ticker" {
+		runTicker()
+		return
+	}
+
 	log := ww.OpenRaftLog(ww.ReadLaunch(os.Args[1]), true)
 	for {
 		var command string

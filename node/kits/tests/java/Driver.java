@@ -3,14 +3,27 @@ import java.nio.charset.StandardCharsets;
 import java.util.Scanner;
 import whitewater.Launch;
 import whitewater.RaftLog;
+import whitewater.Ticker;
 
-/** Runs the commands of raft_log.py on the Java kit's Raft log. */
+/** Runs the commands of raft_log.py and ticker.py on the Java kit. */
 public final class Driver {
     private static void print(RaftLog.Entry entry) {
         System.out.print(" " + entry.index() + ":" + entry.term() + ":" + new String(entry.data(), StandardCharsets.UTF_8));
     }
 
+    private static void runTicker() {
+        var ticker = new Ticker(0, 10);
+        for (var words = new Scanner(System.in); words.hasNext(); ) {
+            System.out.println(ticker.due(words.nextLong()) + " " + ticker.deadline(words.nextLong()));
+        }
+    }
+
     public static void main(String[] args) throws IOException {
+        if (args[0].equals("ticker")) {
+            runTicker();
+            return;
+        }
+
         var log = new RaftLog(Launch.load(args[0]), true);
         for (var words = new Scanner(System.in); words.hasNext(); ) {
             String command = words.next();

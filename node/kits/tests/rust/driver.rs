@@ -1,8 +1,24 @@
-//! Runs the commands of raft_log.py on the Rust kit's Raft log.
+//! Runs the commands of raft_log.py and ticker.py on the Rust kit.
 
-use whitewater_node::{Launch, LogEntry, RaftLog};
+use std::time::Duration;
+
+use whitewater_node::{Launch, LogEntry, RaftLog, Ticker};
+
+fn run_ticker() {
+    let mut ticker = Ticker::new(Duration::ZERO, Duration::from_nanos(10));
+    for line in std::io::stdin().lines().map(Result::unwrap) {
+        let (now, idle) = line.split_once(' ').unwrap();
+        let (due, is_active) = ticker.due(Duration::from_nanos(now.parse().unwrap()));
+        let deadline = ticker.deadline(idle.parse().unwrap());
+        println!("{} {}", due + u32::from(is_active), deadline.as_nanos());
+    }
+}
 
 fn main() {
+    if std::env::args().any(|it| it == "ticker") {
+        return run_ticker();
+    }
+
     let mut log = RaftLog::open(&Launch::from_args("0", &[]), true);
     for line in std::io::stdin().lines().map(Result::unwrap) {
         let [command, index, term, text] = line.split(' ').collect::<Vec<_>>()[..] else {

@@ -1,7 +1,7 @@
 //! The effects of a [`crate::Node`], in all modes.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::io::{self, Write};
+use std::io;
 use std::mem::take;
 use std::ops::Range;
 use std::sync::mpsc::SyncSender;
@@ -9,7 +9,9 @@ use std::time::Duration;
 
 use crate::launch::Disk;
 use crate::trace::Events;
-use crate::{Journal, Json, Launch, OrExit, Request, Trace, journal, json, message};
+use crate::{
+    Journal, Json, Launch, OrExit, Request, Ticker, Trace, journal, json, message, output,
+};
 
 pub(crate) enum Transport {
     Tcp(Trace, BTreeMap<String, SyncSender<Json>>),
@@ -24,6 +26,9 @@ pub struct Io {
     pub(crate) now: Duration,
     transport: Transport,
     timers: BTreeMap<String, Duration>,
+    pub(crate) ticker: Option<Ticker>,
+    /// The number of lines printed so far.
+    pub(crate) effects: u64,
     random: u64,
     journal: Journal,
     /// Records that SIGKILL must lose, because no sync covers them.
@@ -47,6 +52,8 @@ impl Io {
             now: Duration::ZERO,
             transport,
             timers: BTreeMap::new(),
+            ticker: None,
+            effects: 0,
             journal,
             unsynced: String::new(),
             syncing: VecDeque::new(),
@@ -96,6 +103,11 @@ impl Io {
     /// Calls [`crate::Node::timer`] once after `delay`. Replaces a pending timer of this name.
     pub fn set_timer(&mut self, name: &str, delay: Duration) {
         self.timers.insert(name.to_owned(), self.now + delay.max(Duration::from_micros(1)));
+    }
+
+    /// Calls [`crate::Node::tick`] once in each period, for a library that counts ticks.
+    pub fn start_ticks(&mut self, period: Duration) {
+        self.ticker = Some(Ticker::new(self.now, period));
     }
 
     /// Cancels a timer, if it is pending.
@@ -168,8 +180,9 @@ impl Io {
         Some(self.syncs_completed)
     }
 
-    pub(crate) fn next_deadline(&self) -> Option<Duration> {
-        self.timers.values().min().copied()
+    pub(crate) fn next_deadline(&mut self, idle_ticks: u32) -> Option<Duration> {
+        let tick = self.ticker.as_mut().map(|ticker| ticker.deadline(idle_ticks));
+        self.timers.values().copied().chain(tick).min()
     }
 
     pub(crate) fn pop_expired_timer(&mut self) -> Option<String> {
@@ -183,6 +196,7 @@ impl Io {
     pub(crate) fn halt_after(&mut self, effects: Option<u64>) {
         self.effects_left = effects;
         if effects == Some(0) {
+            output::flush();
             io::copy(&mut io::stdin(), &mut io::sink()).or_exit("read standard input");
             std::process::exit(0);
         }
@@ -203,14 +217,11 @@ impl Io {
     }
 
     fn effect(&mut self, line: &Json) {
-        print_line(line);
+        match self.transport {
+            Transport::Lockstep(_) => output::buffer_line(line),
+            Transport::Tcp(..) | Transport::Stdio(_) => output::print_line(line),
+        }
+        self.effects += 1;
         self.halt_after(self.effects_left.map(|left| left - 1));
     }
-}
-
-/// Prints a line without buffering, so that the harness sees the effects that precede a panic.
-pub(crate) fn print_line(line: &Json) {
-    let mut output = io::stdout().lock();
-    let written = output.write_all(format!("{line}\n").as_bytes());
-    written.and_then(|()| output.flush()).or_exit("write standard output");
 }

@@ -5,8 +5,9 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::io::{Transport, print_line};
+use crate::io::Transport;
 use crate::launch::{Description, Mode};
+use crate::output::print_line;
 use crate::tcp::{dial, listen, read_lines};
 use crate::trace::Events;
 use crate::{Bug, Io, Json, Launch, Request, Trace, json, serve_clients};
@@ -40,6 +41,15 @@ pub trait Node {
 
     /// Handles an expired timer.
     fn timer(&mut self, io: &mut Io, name: &str);
+
+    /// Ticks the library, after [`Io::start_ticks`].
+    fn tick(&mut self, _io: &mut Io) {}
+
+    /// A number of ticks that will only count, unless an input comes first. They cost no step, and
+    /// precede the next input.
+    fn idle_ticks(&self, _io: &Io) -> u32 {
+        0
+    }
 
     /// Handles the completion of an [`Io::start_sync`]. Syncs complete in order.
     fn synced(&mut self, _io: &mut Io, _number: u64) {}
@@ -78,13 +88,13 @@ fn lockstep<N: Node>() {
         io.write_error = step["write_error"].as_i64();
         io.sync_error = step["sync_error"].as_i64();
         let node = node.get_or_insert_with(|| N::start(&mut io, std::mem::take(&mut records)));
+        tick(node, &mut io);
         complete_syncs(node, &mut io, step["synced"].as_u64().unwrap_or(0));
         for envelope in step["deliver"].as_array_mut().into_iter().flatten() {
             deliver(node, &mut io, envelope.take());
             complete_syncs(node, &mut io, 0);
         }
-        fire_timers(node, &mut io);
-        let wake_ns = io.next_deadline().map(|deadline| deadline.as_nanos() as u64);
+        let wake_ns = fire_timers(node, &mut io).map(|deadline| deadline.as_nanos() as u64);
         print_line(&json!({"idle": {"step": step["step"], "wake_ns": wake_ns}}));
     }
 }
@@ -127,10 +137,10 @@ fn real_time<N: Node>(transport: Transport, launch: Launch, inputs: &Receiver<In
     let started = Instant::now();
     loop {
         complete_syncs(&mut node, &mut io, 0);
-        fire_timers(&mut node, &mut io);
-        let deadline = io.next_deadline().unwrap_or(Duration::MAX);
+        let deadline = fire_timers(&mut node, &mut io).unwrap_or(Duration::MAX);
         let input = inputs.recv_timeout(deadline.saturating_sub(started.elapsed()));
         io.now = started.elapsed();
+        tick(&mut node, &mut io);
         match input {
             Ok(Input::Envelope(envelope)) => deliver(&mut node, &mut io, envelope),
             Ok(Input::Request(request)) => node.request(&mut io, request),
@@ -164,9 +174,27 @@ fn complete_syncs(node: &mut impl Node, io: &mut Io, limit: u64) {
     }
 }
 
-fn fire_timers(node: &mut impl Node, io: &mut Io) {
+fn tick(node: &mut impl Node, io: &mut Io) {
+    let Some(ticker) = &mut io.ticker else { return };
+    let ((idle, is_active), effects) = (ticker.due(io.now), io.effects);
+    for _ in 0..idle {
+        node.tick(io);
+    }
+    if io.effects > effects {
+        eprintln!("whitewater: a tick that was called idle has acted, and may be late");
+    }
+
+    if is_active {
+        node.tick(io);
+    }
+    complete_syncs(node, io, 0);
+}
+
+/// Fires the expired timers, and returns the next deadline.
+fn fire_timers(node: &mut impl Node, io: &mut Io) -> Option<Duration> {
     while let Some(name) = io.pop_expired_timer() {
         node.timer(io, &name);
         complete_syncs(node, io, 0);
     }
+    io.next_deadline(node.idle_ticks(io))
 }

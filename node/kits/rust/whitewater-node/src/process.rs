@@ -30,7 +30,13 @@ pub(crate) fn install_handlers() {
     unsafe extern "C" {
         fn signal(number: c_int, handler: extern "C" fn(c_int)) -> usize;
         safe fn _exit(code: c_int) -> !;
+        safe fn atexit(handler: extern "C" fn()) -> c_int;
     }
+    extern "C" fn flush() {
+        let _ = crate::output::try_flush(); // The process ends in any case.
+    }
+    atexit(flush);
+
     extern "C" fn terminate(_: c_int) {
         _exit(0)
     }
