@@ -112,6 +112,7 @@ func (n *node) transferLeader(request *ww.Request) {
 	}
 	n.transfer = request
 	n.raft.TransferLeader(n.id(request.Transferee))
+	n.clock.isOutOfPhase = true
 	n.After(ww.Milliseconds(n.Timing.ElectionMax), func() {
 		if n.transfer == request {
 			answer(&n.transfer, ww.Error(ww.Timeout, "the transfer timed out"))

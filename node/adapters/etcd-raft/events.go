@@ -98,6 +98,10 @@ func (e *events) ready(record *raftpb.Message) (durable func(messageList)) {
 	if isNewTerm {
 		clear(e.granted)
 	}
+	// A pre-candidate keeps its counters.
+	if isNewTerm || status.RaftState != e.role && status.RaftState != raft.StatePreCandidate {
+		e.node.clock = clock{}
+	}
 	if status.RaftState != e.role || (isNewTerm && e.role == raft.StateCandidate) {
 		e.role = status.RaftState
 		if e.role == raft.StateLeader {

@@ -17,17 +17,15 @@ import (
 // version is the library's version, set by build.sh.
 var version string
 
-const (
-	ticksPerHeartbeat = 5
-	// uncommittedFactor is the ratio of the limit on uncommitted entries to the option max_bytes.
-	uncommittedFactor = 8
-)
+// uncommittedFactor is the ratio of the limit on uncommitted entries to the option max_bytes.
+const uncommittedFactor = 8
 
 type node struct {
 	*ww.Node
 	// names lists all nodes; the library's id of a node is its position plus 1.
 	names  []string
 	raft   *raft.RawNode
+	clock  clock
 	events *events
 	// states holds the state lines that wait for a sync.
 	states     []ww.State
@@ -130,12 +128,7 @@ func start(host *ww.Node) ww.Handler {
 	n.events = newEvents(n)
 	n.reportState()
 	n.run()
-	n.Every(ww.Milliseconds(n.Timing.Heartbeat)/ticksPerHeartbeat, func() {
-		n.input(n.raft.Tick)
-		if n.transition == "explicit" {
-			n.input(n.leaveJoint)
-		}
-	})
+	n.startTicks()
 	n.watchCauses()
 	if ww.Option(n.Launch, "hints", false) {
 		n.scheduleHint()
@@ -146,7 +139,7 @@ func start(host *ww.Node) ww.Handler {
 func (n *node) config() *raft.Config {
 	config := &raft.Config{
 		ID: n.id(n.ID), Storage: n.storage, Applied: n.applied,
-		ElectionTick:       int(n.Timing.ElectionMin * ticksPerHeartbeat / n.Timing.Heartbeat),
+		ElectionTick:       n.electionTicks(),
 		HeartbeatTick:      ticksPerHeartbeat,
 		MaxSizePerMsg:      ww.Option[uint64](n.Launch, "max_append_bytes", 1<<20),
 		MaxInflightMsgs:    ww.Option(n.Launch, "max_inflight_messages", 64),

@@ -32,6 +32,7 @@ func (n *node) step(message *raftpb.Message) {
 	n.events.received(message)
 	// Step fails for messages that are safe to drop, such as a response from a removed member.
 	_ = n.raft.Step(field(message))
+	n.clock.heard(message, n.events.term, n.events.role)
 }
 
 func (n *node) send(message *raftpb.Message) {

@@ -139,6 +139,7 @@ func (n *node) takeSnapshotIfDue() {
 	n.persist(&raftpb.Message{Snapshot: snapshot}, true, func() {
 		n.snapshotting = false
 		n.events.snapshot("take", snapshot)
+		n.run() // The next snapshot may be due.
 	})
 }
 

@@ -14,6 +14,12 @@ const TICKS: u64 = 400;
 pub struct Causes([u64; 3]);
 
 impl Causes {
+    /// The ticks until the next report, at the least.
+    pub fn ticks_left(&self) -> usize {
+        let unreported = self.0.into_iter().filter(|ticks| *ticks < TICKS);
+        (TICKS - unreported.max().unwrap_or(0)) as usize
+    }
+
     pub fn tick(&mut self, io: &mut Io, raft: &Raft<Log>) {
         if raft.state != StateRole::Leader {
             return *self = Causes::default();

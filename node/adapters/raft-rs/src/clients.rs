@@ -107,6 +107,11 @@ impl Clients {
         None
     }
 
+    /// Whether a request can time out at any tick.
+    pub fn has_deadlines(&self) -> bool {
+        !self.transfers.is_empty()
+    }
+
     pub fn applied(&mut self, io: &mut Io, entry: &Entry, reply: Json) {
         if let Some(request) = self.writes.remove(&(entry.index, entry.term)) {
             io.reply(&request, reply);
@@ -179,11 +184,15 @@ fn propose(launch: &Launch, node: &mut RawNode<Log>, mut change: ConfChangeV2) -
 
 /// Proposes the end of an explicit joint configuration, whichever leader has begun it.
 pub fn leave_joint(node: &mut RawNode<Log>, members: &ConfState) {
-    let is_explicit = !members.voters_outgoing.is_empty() && !members.auto_leave;
-    if is_explicit && node.raft.state == StateRole::Leader && !node.raft.has_pending_conf() {
+    if must_leave_joint(node, members) {
         // The next tick repeats a dropped proposal.
         let _ = node.propose_conf_change(vec![], ConfChangeV2::default());
     }
+}
+
+pub fn must_leave_joint(node: &RawNode<Log>, members: &ConfState) -> bool {
+    let is_explicit = !members.voters_outgoing.is_empty() && !members.auto_leave;
+    is_explicit && node.raft.state == StateRole::Leader && !node.raft.has_pending_conf()
 }
 
 /// The change to the requested configuration. For several nodes, the library uses joint consensus.

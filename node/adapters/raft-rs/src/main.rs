@@ -7,6 +7,7 @@ mod events;
 mod log;
 mod state;
 mod state_lines;
+mod ticks;
 mod wire;
 
 use std::collections::VecDeque;
@@ -31,8 +32,8 @@ use state_lines::Reporter;
 const TICK: Duration = Duration::from_millis(10);
 /// The time for which the option `batch_inputs` delays a `Ready`.
 const BATCH_WINDOW: Duration = Duration::from_millis(3);
-/// The mean number of ticks between two calls of the option `random_calls`.
-const TICKS_PER_CALL: u64 = 20;
+/// The mean time between two calls of the option `random_calls`.
+const CALL_INTERVAL_MS: u64 = 200;
 /// The ratio of the limit on uncommitted entries to the option `max_bytes`.
 const UNCOMMITTED_FACTOR: u64 = 8;
 
@@ -130,7 +131,10 @@ impl Node for Replica {
             sync_completed: 0,
             install_sync: 0,
         };
-        io.set_timer("tick", TICK);
+        io.start_ticks(TICK);
+        if is_set(&io.launch, "random_calls") {
+            schedule_call(io);
+        }
         replica.report_state(&io.launch, 0);
         replica.advance(io);
         replica
@@ -160,11 +164,26 @@ impl Node for Replica {
     fn timer(&mut self, io: &mut Io, name: &str) {
         self.batch(io, false);
         match name {
-            "tick" => self.tick(io),
             "apply" => self.apply(io),
+            "call" => {
+                schedule_call(io);
+                if !self.is_installing() {
+                    calls::make_one(io, &mut self.node);
+                }
+            }
             _ => {}
         }
         self.advance(io);
+    }
+
+    fn tick(&mut self, io: &mut Io) {
+        self.batch(io, false);
+        self.tick_library(io);
+        self.advance(io);
+    }
+
+    fn idle_ticks(&self, _: &Io) -> u32 {
+        ticks::idle(self) as u32
     }
 
     fn synced(&mut self, io: &mut Io, number: u64) {
@@ -178,9 +197,13 @@ fn is_set(launch: &Launch, option: &str) -> bool {
     launch.option(option, Json::as_bool)
 }
 
+fn schedule_call(io: &mut Io) {
+    let delay = Duration::from_millis(io.random(0..2 * CALL_INTERVAL_MS));
+    io.set_timer("call", delay);
+}
+
 impl Replica {
-    fn tick(&mut self, io: &mut Io) {
-        io.set_timer("tick", TICK);
+    fn tick_library(&mut self, io: &mut Io) {
         if self.is_installing() {
             return;
         }
@@ -210,9 +233,6 @@ impl Replica {
         self.causes.tick(io, &self.node.raft);
         calls::prefer_last_node(&io.launch, &mut self.node);
         clients::leave_joint(&mut self.node, &self.state.members);
-        if is_set(&io.launch, "random_calls") && io.random(0..TICKS_PER_CALL) == 0 {
-            calls::make_one(io, &mut self.node);
-        }
     }
 
     /// Precedes each input. Those that change no role, term or vote may share a `Ready`. Any other
