@@ -25,7 +25,7 @@ pub fn own_steps(run: &RunDir, until: u64, most: usize) -> Vec<Step> {
     let (clock, mut kinds) = (RunTimes::read(run), Kinds::new());
     for (traces, suffix) in [(run.clone(), String::new())].into_iter().chain(groups) {
         let mut events = window::traces(&traces, &clock, &(0..=until));
-        events.sort_by_key(|it| number(it, "t_ns"));
+        events.sort_by_cached_key(|it| number(it, "t_ns"));
         add_group(&events, &suffix, &mut kinds);
     }
 

@@ -13,6 +13,7 @@ pub mod machine;
 pub mod netns;
 pub mod output_file;
 pub mod panics;
+pub mod python;
 pub mod release;
 pub mod scratch;
 pub mod shell;

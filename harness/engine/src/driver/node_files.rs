@@ -8,10 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
-use cluster::host::crash_log;
 use cluster::host::guardian::StartNode;
 use cluster::host::supervisor::container::{Lifecycle, RECORDS};
 use cluster::host::supervisor::{self, DIRECTORY, EXIT_CAUSE, INIT_LOG, INITIALIZED, SPEC};
+use cluster::host::{crash_log, python};
 use cluster::manifest::Start;
 use cluster::net::Addresses;
 use cluster::net::{Ports, netns};
@@ -340,6 +340,13 @@ impl Launcher {
             argv = self.enter_command(&rootfs, &folder.join(DIRECTORY), &env)?;
         } else {
             system.extend_path(&mut env, &places);
+            // Under ptrace, a shim's syscalls are part of what a seed gives.
+            let is_traced = self.surroundings.host.is_some();
+            let mut words = argv.iter().chain(system.requires.keys());
+            if !is_traced && words.any(|it| python::is_suggested_by(it)) {
+                python::bypass_shim(&mut env, self.run_dir.path().parent().unwrap_or(&node_dir));
+            }
+
             let user = system.user.as_ref().map(|user| user.account_in(&places)).transpose();
             let user = user.map_err(SystemError::Malformed)?;
             if let Some(name) = user.as_ref().and_then(|user| user.name.as_ref()) {

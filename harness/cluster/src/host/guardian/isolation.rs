@@ -13,6 +13,7 @@ use tracer::computer::{NSSWITCH, nsswitch};
 use tracer::mounts::{NamedPaths, make_private, mount_private_shm, provide_sdk_library};
 
 use super::message::StartNode;
+use crate::host::environment::is_passed;
 
 const HOSTS: &str = "/etc/hosts";
 /// A tmpfs is briefly mounted here, to hold a generated file.
@@ -36,7 +37,8 @@ impl Isolation {
         let is_hostname = name.chars().all(|it| it.is_ascii_alphanumeric() || it == '-');
         let paths = [&start.program, &start.cwd].into_iter().chain(scratch).map(OsString::from);
         let words = start.args.iter().chain(start.env.values()).map(OsString::from);
-        let inherited = std::env::vars_os().map(|(_, value)| value);
+        let inherited = std::env::vars_os().filter(|it| it.0.to_str().is_some_and(is_passed));
+        let inherited = inherited.map(|(_, value)| value);
         Isolation {
             network: network.zip(start.network.as_ref().map(|it| it.hosts.clone())),
             hostname: is_hostname.then(|| name.to_owned()),

@@ -8,8 +8,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
-use crate::host::command::finish_within;
-use crate::host::environment;
+use crate::host::{environment, python};
 use crate::system::{Places, System, cache, files_of, fill, split_version};
 
 const STANDARD_PATH: [&str; 3] = ["/usr/local/bin", "/usr/bin", "/bin"];
@@ -54,9 +53,5 @@ impl Portable {
 }
 
 /// The interpreter that `python3` runs.
-static PYTHON: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
-    let mut command = std::process::Command::new("python3");
-    command.args(["-IS", "-c", "import sys; print(sys.executable, end='')"]);
-    let output = finish_within(command, std::time::Duration::from_mins(1));
-    Some(String::from_utf8(output.ok()?.stdout).ok()?.into()).filter(|it: &PathBuf| it.is_file())
-});
+static PYTHON: LazyLock<Option<PathBuf>> =
+    LazyLock::new(|| python::interpreter(std::process::Command::new("python3")));
