@@ -7,7 +7,7 @@ use crate::scene::{Scene, read_json};
 
 /// A version of the schedule, and the hashes of its runs in protocol lockstep, under the tracer, and
 /// with traced TCP. Change a hash only together with that version.
-const HASHES: (u32, [&str; 3]) = (19, ["5ff590779466d270", "c7ca7a30da5d96e7", "db9beed401053068"]);
+const HASHES: (u32, [&str; 3]) = (20, ["5ff590779466d270", "c7ca7a30da5d96e7", "db9beed401053068"]);
 
 fn assert_unchanged(column: usize, record: &str) {
     let hash = format!("{:.16}", blake3::hash(record.as_bytes()).to_hex().as_str());

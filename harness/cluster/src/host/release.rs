@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The version of the schedule. Raise it with any change that gives a lockstep seed another run.
-pub const SCHEDULE: u32 = 19;
+pub const SCHEDULE: u32 = 20;
 
 /// The length of an abbreviated commit hash.
 const DIGITS: usize = 10;

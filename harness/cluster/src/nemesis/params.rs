@@ -10,7 +10,7 @@ use results::spelling::require;
 use serde_json::Value as Json;
 
 use super::planning::LINK_DESCRIPTIONS;
-use super::schedule::stage::{ASK, STAGE};
+use super::schedule::stage::{AGREE, ASK, STAGE};
 use super::{FaultKind, HALT_KEYS, effects, kinds, plan_from_params};
 
 const MANUAL: &str = "docs/reference/scenarios.md#parameters";
@@ -33,7 +33,7 @@ const OF_LINKS: [&str; 13] = [
 
 /// The parameters that a kind of fault takes or records.
 fn names(kind: &FaultKind) -> Vec<&'static str> {
-    let Some(group) = kind.group else { return vec![STAGE] };
+    let Some(group) = kind.group else { return vec![STAGE, AGREE] };
     let own: &[&str] = match group {
         Group::Kill => HALT_KEYS,
         Group::Damage => &["place"],
@@ -52,7 +52,7 @@ fn names(kind: &FaultKind) -> Vec<&'static str> {
         _ if group.acts_on_links() => &[&OF_LINKS[..], &LINK_DESCRIPTIONS].concat(),
         _ => &[],
     };
-    [own, &[STAGE]].concat()
+    [own, &[STAGE, AGREE]].concat()
 }
 
 /// # Errors

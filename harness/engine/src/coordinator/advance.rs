@@ -157,6 +157,9 @@ impl Coordinator {
 
     /// Moves the rest of a script forward if a trigger has ended one of its stages early.
     fn fast_forward(&mut self, now: Nanos) {
+        if self.clients.pending() == 0 && self.faults.end_agreed_stages(now) {
+            self.clients.agreed_at = Some(now);
+        }
         if let Phase::Running { until } = &mut self.phase
             && let saved @ 1.. = self.faults.fast_forward(now)
         {

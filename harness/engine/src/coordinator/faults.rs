@@ -5,6 +5,7 @@
 //! only with evidence of its effect, so one that has had none yet may be extended beyond its
 //! duration.
 
+mod agreement;
 mod backoff;
 mod directed;
 mod evidence;
@@ -120,6 +121,8 @@ struct ActiveFault {
     damage: Option<nemesis::Damage>,
     /// The event that heals it early.
     ends_with: Option<Condition>,
+    /// The state that ends it early.
+    ends_in: Option<agreement::Agreement>,
     /// Its scheduled end, if it is a stage of a script (see `stages`).
     stage_end: Option<Nanos>,
     /// Its position in a rolling crash.
@@ -228,7 +231,8 @@ impl Faults {
     /// The armed triggers that inject or heal a fault.
     fn conditions(&self) -> impl Iterator<Item = &Condition> {
         let ends = self.active.values().filter_map(|fault| fault.ends_with.as_ref());
-        self.queue.conditions().chain(ends)
+        let states = self.active.values().filter_map(|fault| Some(&fault.ends_in.as_ref()?.events));
+        self.queue.conditions().chain(ends).chain(states)
     }
 
     /// Passes an event to the triggers that inject or heal faults.
@@ -238,6 +242,7 @@ impl Faults {
             self.on_trap_hit(now, visit);
         }
         for fault in self.active.values_mut() {
+            fault.ends_in.iter_mut().for_each(|it| it.see(seen));
             if let Some(condition) = fault.ends_with.take_if(|condition| condition.sees(seen)) {
                 fault.until = fault.until.min(now.saturating_add(nanos(condition.after)));
             }

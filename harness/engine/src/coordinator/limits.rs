@@ -54,6 +54,9 @@ pub const EXTENDED_RECOVERY_BELOW: Duration = Duration::from_secs(120);
 /// The maximum time between invocations during recovery, over all clients.
 pub const RECOVERY_INTERVAL: Duration = Duration::from_millis(100);
 
+/// The first invocations are this many times as frequent if a script has shown the recovery itself.
+pub const PROMPT_PROBES: u64 = 10;
+
 /// After the last heal, a client's next operation is delayed by at most this long to make up for
 /// earlier rushed ones.
 pub const RUSH_DELAY_MAX: Duration = Duration::from_secs(2);

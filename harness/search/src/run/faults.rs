@@ -513,6 +513,7 @@ mod tests {
                 "true or a trigger",
             ),
             (json!({ "kind": "kill-one", "params": { "ask": "n9" } }), "`ask` needs"),
+            (json!({ "kind": "kill-one", "params": { "agree": "idx" } }), "`agree` needs"),
             (json!({ "kind": "kill-won" }), "no fault called `kill-won`"),
             (json!({ "kind": "damage-one" }), "needs lockstep without ptrace, or lockstep under"),
             (json!({ "kind": "kill-one", "targets": ["n9"] }), "no node called `n9`"),

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use cluster::nemesis::schedule::stage::{ASK, STAGE};
+use cluster::nemesis::schedule::stage::{AGREE, ASK, STAGE};
 use protocol::NodeId;
 use protocol::launch::Timing;
 use results::script::{Roles, SCRIPT_IDS, ScriptedFault, ScriptedOp};
@@ -22,6 +22,8 @@ pub const ALL: [Node; 5] = [1, 2, 3, 4, 5];
 pub const LATENCY: Duration = Duration::from_millis(5);
 /// Each operation of a burst has its own client.
 const CLIENTS: usize = 32;
+/// Enough that each client's first read after the script suffices to show the recovery.
+const CLIENTS_MIN: usize = 12;
 /// The number of times that the voters are paused so that a candidate gets the highest term.
 const ROUNDS: usize = 4;
 
@@ -201,14 +203,19 @@ impl Script {
         }
     }
 
-    fn sever(&mut self, since: Duration, topology: &Topology, mut end: Json) {
+    /// Limits the trigger that ends a stage to the script's Raft group.
+    fn in_group(&self, mut end: Json) -> Json {
         if let Some(group) = self.group.as_ref().filter(|_| end.is_object()) {
             end["where"]["group"] = json!(group);
         }
+        end
+    }
 
+    fn sever(&mut self, since: Duration, topology: &Topology, end: Json) {
         let links = self.links(pairs(&ALL).filter(|pair| !topology.pairs.contains(pair)));
         if !links.is_empty() {
-            let params = json!({ "links": links, "effect": self.effect, STAGE: end });
+            let params =
+                json!({ "links": links, "effect": self.effect, STAGE: self.in_group(end) });
             self.fault("partition-halves", since, self.nodes.clone(), params);
         }
     }
@@ -419,14 +426,24 @@ impl Script {
         });
     }
 
+    /// Connects all nodes until they have committed the pending writes, or at most for this time.
+    fn hold_until_committed(&mut self, timeouts: f64) {
+        let (since, end) = (self.now, self.in_group(json!({ "trace": "commit" })));
+        self.run(&ALL, timeouts);
+        self.delay(since, self.links(pairs(&ALL)), LATENCY);
+
+        let stage = self.faults.last_mut().expect("the delay is a fault");
+        stage.params.extend([(STAGE.to_owned(), end), (AGREE.to_owned(), json!("idx"))]);
+    }
+
     /// Heals the cluster and writes, so that all logs must converge.
     pub fn finish(mut self, base: Settings) -> Settings {
-        for node in [2, 3, 4] {
-            self.hold(only(&ALL), 1.5);
-            self.write(node, 1);
-        }
-        self.hold(only(&ALL), 1.0);
+        self.hold(only(&ALL), 1.5);
         self.delay(Duration::ZERO, self.links(pairs(&ALL)), LATENCY);
+        for (node, timeouts) in [(2, 1.5), (3, 1.5), (4, 1.0)] {
+            self.write(node, 1);
+            self.hold_until_committed(timeouts);
+        }
         self.faults.sort_by_key(|fault| fault.at.0);
 
         // An `id` marks a fault as generated, so that a run may skip it.
@@ -436,7 +453,7 @@ impl Script {
 
         Settings {
             nodes: ALL.len() as u32,
-            clients: self.operations.len().min(CLIENTS) as u32,
+            clients: self.operations.len().clamp(CLIENTS_MIN, CLIENTS) as u32,
             op_timeout: Span(self.duration(1.0)),
             time_limit: Span(self.now),
             min_ok: 1,

@@ -1,4 +1,4 @@
-//! The parameters `stage` and `ask`, with which a script sequences its faults
+//! The parameters `stage`, `agree` and `ask`, with which a script sequences its faults
 //! (docs/reference/scenarios.md).
 //!
 //! Stages lead a cluster through an exact sequence of network conditions. An ordinary link fault is
@@ -11,9 +11,12 @@ use serde::Deserialize as _;
 use serde_json::{Map, Value as Json};
 
 use super::moments::Condition;
+use crate::system::observer;
 
 /// The parameter whose value is `true`, or the trigger that ends the stage early.
 pub const STAGE: &str = "stage";
+/// The parameter that names a field of the stage's trace event, on which all targets must agree.
+pub const AGREE: &str = "agree";
 /// The parameter that names the node to which a membership fault sends its requests.
 pub const ASK: &str = "ask";
 
@@ -32,12 +35,21 @@ pub fn asked(params: &Map<String, Json>) -> Option<NodeId> {
     params.get(ASK)?.as_str().map(NodeId::new)
 }
 
-/// Validates both parameters.
+/// Validates these parameters.
 pub fn check(script: &ScriptedFault, nodes: &[NodeId]) -> Result<(), String> {
     let is_known = asked(&script.params).is_some_and(|node| nodes.contains(&node));
     if script.params.contains_key(ASK) && !(is_known && script.kind.starts_with("membership-")) {
         let asked = &script.params[ASK];
         return Err(format!("`ask` needs a membership fault and the id of a node, not {asked}"));
+    }
+    if let Some(field) = script.params.get(AGREE) {
+        let is_simple = |it: EventTrigger| it.node.is_none() && it.count.is_none();
+        let event = end(script).and_then(|it| it.trace.clone().filter(|_| is_simple(it)));
+        let Some((event, field)) = event.zip(field.as_str()) else {
+            let wanted = "a field's name, and a `stage` with a `trace` but no `node` or `count`";
+            return Err(format!("`agree` needs {wanted}"));
+        };
+        observer::check_field(&event, field, &Json::from(0))?;
     }
     let Some(stage) = script.params.get(STAGE) else { return Ok(()) };
     if script.lasts.is_none() || script.when.is_some() {

@@ -258,6 +258,7 @@ impl ActiveFault {
             clocks: Vec::new(),
             damage: None,
             ends_with: pending.ends_with.clone(),
+            ends_in: pending.ends_in.clone(),
             turn: pending.turn,
         }
     }

@@ -21,6 +21,7 @@ use results::fault_log::Cause;
 use results::script::{EventTrigger, Roles, SCRIPT_IDS, ScriptedFault};
 use serde_json::{Map, Value as Json};
 
+use super::agreement::Agreement;
 use crate::coordinator::event::{Nanos, nanos};
 
 /// The first id for faults outside the schedule: follow-ups (`nemesis::follow_up`). All
@@ -59,6 +60,8 @@ pub struct PendingFault {
     pub slow_sync: Option<Duration>,
     /// The event that heals it early.
     pub ends_with: Option<Condition>,
+    /// The state that ends it early, in place of an event.
+    pub ends_in: Option<Agreement>,
     /// Its scheduled end, if it is a stage of a script.
     pub stage_end: Option<Nanos>,
     /// The fault is due this long after the previous fault, or at its own time if that is earlier.
@@ -98,6 +101,7 @@ impl PendingFault {
             awaits_calm: false,
             slow_sync: None,
             ends_with: due.ends_with.map(|(moment, after)| condition(moment, 1, after)),
+            ends_in: None,
             stage_end: None,
             joins_after: due.joins_after.map(nanos),
             is_scripted: false,
@@ -124,8 +128,12 @@ impl PendingFault {
             // A stall holds the thread that fired its trigger, so roles do not apply.
             (script.targets, script.roles) = (vec!["@node".into()], Roles::default());
         }
-        let ends_with = stage::end(&script).and_then(|trigger| Condition::new(&trigger).ok());
-        // Remove the `stage` parameter, because the fault's record holds the actual times instead.
+        let mut ends_with = stage::end(&script).and_then(|trigger| Condition::new(&trigger).ok());
+        // Remove the stage's parameters, because the fault's record holds the actual times instead.
+        let ends_in = script
+            .params
+            .remove(stage::AGREE)
+            .and_then(|field| Some(Agreement::new(ends_with.take()?, field.as_str()?.to_owned())));
         let stage = script.params.remove(stage::STAGE).and(script.lasts);
         PendingFault {
             id: FaultId(script.id.unwrap_or(SCRIPT_IDS + place as u32)),
@@ -144,6 +152,7 @@ impl PendingFault {
             awaits_calm: false,
             slow_sync: None,
             ends_with,
+            ends_in,
             stage_end: stage.map(|lasts| nanos(script.at.0).saturating_add(nanos(lasts.0))),
             joins_after: None,
             is_scripted: true,

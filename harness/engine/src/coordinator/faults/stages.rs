@@ -1,9 +1,22 @@
 //! Stages: scripted faults with the parameter `stage`, which end at a fixed time or at a trigger.
 //! If the trigger ends a stage early, the rest of the script is due that much earlier.
 
-use super::{Action, Faults, Nanos};
+use super::{Action, Faults, Nanos, nanos};
 
 impl Faults {
+    /// Ends the stages whose targets agree, and returns whether there is one. Call it only while no
+    /// operation is pending, since that may yet advance them.
+    pub fn end_agreed_stages(&mut self, now: Nanos) -> bool {
+        let mut has_ended = false;
+        for fault in self.active.values_mut() {
+            if let Some(agreement) = fault.ends_in.take_if(|it| it.holds_among(&fault.targets)) {
+                fault.until = fault.until.min(now.saturating_add(nanos(agreement.events.after)));
+                has_ended = true;
+            }
+        }
+        has_ended
+    }
+
     /// Skips the remainder of the stages that have ended early, and returns the time saved.
     pub fn fast_forward(&mut self, now: Nanos) -> Nanos {
         let ended = self.active.values().filter(|fault| now >= fault.until);

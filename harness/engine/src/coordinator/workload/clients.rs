@@ -66,6 +66,8 @@ pub struct Clients {
     answers: Answers,
     /// The time of the last heal.
     healed_at: Nanos,
+    /// When a script's stage last ended because the nodes agreed.
+    pub agreed_at: Option<Nanos>,
     /// The node that acknowledged the latest write of a register, with `follows_writes`.
     pub writer: Option<NodeId>,
     pub overdue: Overdue,
@@ -120,6 +122,7 @@ impl Clients {
             source,
             answers: Answers::default(),
             healed_at: Nanos::MAX,
+            agreed_at: None,
             writer: None,
             overdue: Overdue::default(),
             unclear: Unclear::default(),
@@ -291,8 +294,14 @@ impl Clients {
         self.timeout = self.timeout.max(nanos(limits::HEALED_OP_TIMEOUT));
         let most = nanos(limits::RECOVERY_INTERVAL).saturating_mul(self.clients.len() as u64);
         if self.source.is_scripted() {
+            // Nodes that have just caught up with each other need no time to recover.
+            let is_recent = |at| now.saturating_sub(at) < nanos(limits::RECOVERY_INTERVAL);
+            let has_recovered = self.agreed_at.is_some_and(is_recent);
             self.source.start_probing();
-            self.stagger(now, Some(most));
+            self.stagger(
+                now,
+                Some(if has_recovered { most / limits::PROMPT_PROBES } else { most }),
+            );
         } else if self.interval.is_some_and(|interval| interval > most) {
             self.interval = Some(most);
             self.stagger(now, self.interval);
