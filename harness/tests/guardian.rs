@@ -342,7 +342,11 @@ async fn every_signal_reaches_an_orphan_with_its_own_session_and_environment() {
         assert!(scene.exited().await.by_us);
         assert!(scene.sandbox.log().contains("terminated"), "{mode}: its shutdown is awaited");
         let last = scene.finish().await;
-        assert_eq!(last.last(), Some(&GuardianEvent::Finished { orphans_killed: 0 }), "{mode}");
+        std::assert_matches!(
+            last.last(),
+            Some(GuardianEvent::Finished { orphans_killed: 0, .. }),
+            "{mode}"
+        );
     }
 }
 

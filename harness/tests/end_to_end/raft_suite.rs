@@ -3,7 +3,7 @@
 use results::exit_code::{UNKNOWN, USAGE, VALID, VIOLATION};
 use serde_json::json;
 
-use crate::scene::{Scene, report_skip};
+use crate::scene::{Scene, read_json, report_skip};
 
 const SUITE: &str = "conform raft --raft --out out --format json";
 
@@ -287,4 +287,43 @@ fn the_logs_open_at_the_snapshot_that_removed_an_entry() {
     assert!(screen.contains("Figure 13") && !screen.contains("AppendEntries"), "{screen}");
     let logs = scene.whitewater(&format!("logs {run} --around finding --window 1ms"));
     assert!(logs.words().contains(" trunc "), "{logs}");
+}
+
+#[test]
+fn a_case_ends_once_all_nodes_have_committed_and_else_at_its_limit() {
+    let scene = Scene::new("case-end");
+    let stage = "[[fault]]\nkind = 'delay-all'\nat = '0ms'\nfor = '5s'\ntargets = ['n1', 'n2', 'n3']\n\
+                 params = { effect = 'delay', min = '1ms', max = '1ms', agree = 'idx', stage = { trace = 'commit' } }";
+    let script = format!(
+        "mode = 'lockstep'\nnodes = 3\nclients = 12\nfaults = []\ntime_limit = '5s'\nmin_ok = 1\n{stage}\n\
+         [[op]]\nclient = 0\nat = '0ms'\nf = 'write'\nkey = 'k0'\nvalue = 1\n"
+    );
+    let pause = "[[fault]]\nkind = 'pause-one'\nat = '0ms'\nfor = '5s'\ntargets = ['n3']\n";
+
+    // In virtual milliseconds: the length of the stage, and of the rest of the run.
+    let lengths = |script: String| {
+        let file = scene.file("script.toml", script);
+        let done = scene.whitewater(&format!("run {file} --seed 1 --out out"));
+        assert!(!done.is_violation(), "{done}");
+        let times = &read_json(&scene.path("out/latest/run.json"))["times"];
+        let [ready, healed, end] =
+            ["ready", "healed_at", "end"].map(|it| times[it].as_u64().unwrap());
+        [healed - ready, end - healed].map(|it| it / 1_000_000)
+    };
+    let (agreed, waited) = (lengths(script.clone()), lengths(script + pause));
+    assert!(agreed[0] < 500 && agreed[1] < 500, "{agreed:?}");
+    assert!(waited[0] >= 5_000 && waited[1] > 500, "{waited:?}");
+}
+
+#[test]
+fn a_soak_tells_the_time_of_the_nodes_from_that_of_their_starts() {
+    let scene = Scene::new("cpu-shares");
+    let Some(system) = paper_raft(&scene, "") else { return };
+    let flags = "--search random --nodes 3 --time-limit 2s --runs 1 --seed 1 --out out";
+    let done = scene.whitewater(&format!("soak --system {system} {flags}"));
+    assert!(done.words().contains("their starts"), "{done}");
+
+    let shares = &read_json(&scene.path("out/latest/summary.json"))["cpu_shares"];
+    let parts = ["nodes", "starts", "whitewater"].map(|it| shares[it].as_u64().unwrap());
+    assert!(!parts.contains(&0) && parts.iter().sum::<u64>() == 100, "{shares}");
 }

@@ -326,6 +326,11 @@ impl Machine {
         self.kernel.processes.cpu_time()
     }
 
+    /// The part of [`Machine::cpu_time`] that the programs of one host have used.
+    pub fn cpu_time_on(&mut self, host: usize) -> std::time::Duration {
+        self.kernel.processes.measure_cpu_time_on(host)
+    }
+
     /// A hash of the schedule and of all delivered data.
     pub fn digest(&self) -> u64 {
         self.kernel.digest.value()

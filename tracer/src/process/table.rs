@@ -165,6 +165,12 @@ impl ProcessTable {
         self.all.iter().map(|process| process.cpu_time).sum()
     }
 
+    pub(crate) fn measure_cpu_time_on(&mut self, host: usize) -> Duration {
+        let live = self.all.iter_mut().filter(|it| it.host == host && !it.has_exited);
+        live.for_each(Process::measure_cpu_time);
+        self.cpu_time_on(host)
+    }
+
     /// The CPU time of a host, as last measured.
     pub(crate) fn cpu_time_on(&self, host: usize) -> Duration {
         self.on_host(host).map(|it| it.cpu_time).sum()

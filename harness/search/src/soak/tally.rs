@@ -6,6 +6,7 @@ pub(crate) mod cancelled;
 pub mod cases;
 mod cell;
 pub(crate) mod contrast;
+pub mod costs;
 pub(crate) mod groups;
 pub(crate) mod ineffective;
 pub mod pattern;
@@ -110,6 +111,7 @@ pub struct Tally {
     pub missed_cases: u64,
     /// `None` if no record has a CPU time.
     pub cpu_ms: Option<u64>,
+    pub costs: costs::Costs,
     /// The origins of failed steered runs by run number, which their reruns need.
     pub failed_branches: BTreeMap<u64, Origin>,
 }
@@ -158,6 +160,7 @@ impl Tally {
             vacuous_branches: 0,
             missed_cases: 0,
             cpu_ms: None,
+            costs: costs::Costs::default(),
             failed_branches: BTreeMap::new(),
         }
     }
@@ -178,6 +181,7 @@ impl Tally {
             *self.varied_cases.entry(id).or_default() += 1;
         }
         self.add_cpu_time(record.cpu_ms);
+        self.costs.add(record);
         self.ok = self.ok.saturating_add(record.ok);
         if let Some(ok) = record.ok_under_faults {
             self.ok_under_faults = Some(self.ok_under_faults.unwrap_or(0).saturating_add(ok));
@@ -287,6 +291,7 @@ impl Tally {
 
         self.observe(record, &acceptance, source, cell_name);
         self.add_cpu_time(record.cpu_ms);
+        self.costs.add(record);
         self.last_unix_ms = self.last_unix_ms.max(record.ended_unix_ms);
         self.add_failure(record, &acceptance, cell_name, true);
         if record.is_retry() {
@@ -297,6 +302,7 @@ impl Tally {
     /// Adds a run that the deadline cancelled. It does not count as a run of the plan.
     pub(crate) fn add_cancelled(&mut self, record: Record) {
         self.add_cpu_time(record.cpu_ms);
+        self.costs.add(&record);
         self.cancelled.add(record);
     }
 

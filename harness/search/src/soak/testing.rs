@@ -37,6 +37,7 @@ pub fn record(run: u64, verdict: Overall, violated: &[&str]) -> Record {
         is_starved: false,
         base: None,
         cpu_ms: None,
+        node_cpu: None,
         cell: 0,
         seed: 100 + run,
         system: "1.0".to_owned(),

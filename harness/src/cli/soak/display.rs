@@ -241,12 +241,13 @@ fn result(summary: &Summary, folder: &Path) -> Page {
     }
 
     if let Some(cpu_ms) = summary.cpu_ms {
-        page.item(
-            0,
-            (BOLD, "cpu"),
-            TEXT_AT,
-            &format!("{} s, including the nodes", cpu_ms.div_ceil(1_000)),
-        );
+        let shares = summary.cpu_shares.as_ref();
+        let parts =
+            shares.map_or(", including the nodes".into(), |it| format!(": {}", it.headline()));
+        page.item(0, (BOLD, "cpu"), TEXT_AT, &format!("{} s{parts}", cpu_ms.div_ceil(1_000)));
+        for advice in shares.iter().flat_map(|it| &it.advice) {
+            page.item(0, (YELLOW, "slow"), TEXT_AT, advice);
+        }
     }
     page.item(0, (BOLD, "report"), TEXT_AT, &shown(folder.join("summary.md")));
     page

@@ -324,7 +324,10 @@ async fn read_events(
     // Continue even if the receiver was dropped, because the guardian must still be reaped.
     loop {
         match next_event(&mut lines).await {
-            Ok(Some(event @ GuardianEvent::Finished { .. })) => finished = Some(event),
+            Ok(Some(event @ GuardianEvent::Finished { cpu_ms, .. })) => {
+                crate::host::cpu_meter::add_nodes_ms(cpu_ms);
+                finished = Some(event);
+            }
             Ok(Some(event)) => drop(events.send(event).await),
             Ok(None) => break,
             Err(error) => {

@@ -208,6 +208,8 @@ pub enum GuardianEvent {
     Finished {
         /// The number of killed processes that belonged to no running node.
         orphans_killed: u32,
+        /// The CPU time of all processes that it has started.
+        cpu_ms: u64,
     },
     /// The guardian died unexpectedly, and the harness has swept up its descendants. The last
     /// event.

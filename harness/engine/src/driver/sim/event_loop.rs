@@ -11,9 +11,10 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use cluster::host::guardian::NodeSignal;
-use cluster::host::supervisor;
+use cluster::host::{cpu_meter, supervisor};
 use cluster::manifest::Storm;
 use cluster::net::{FaultCounters, FaultId, LinkTable, TableError};
+use nix::sys::resource::UsageWho;
 use protocol::NodeId;
 use protocol::any::AnyRequest;
 use tokio::sync::mpsc;
@@ -25,7 +26,7 @@ use super::limits;
 use super::state::{Sim, Timer};
 use crate::coordinator::Snapshot;
 use crate::coordinator::event::{
-    Action, Change, ClientIndex, ClockSetting, DataChange, Ending, Event, HaltPoint, Note,
+    Action, Change, ClientIndex, ClockSetting, DataChange, Ending, Event, HaltPoint, Note, Report,
 };
 use crate::driver::Watcher;
 
@@ -62,6 +63,8 @@ pub(super) trait Driver {
     fn freeze(&mut self) -> Result<Option<Stopped>, String>;
     fn fail_disk(&mut self, node: &NodeId, id: FaultId, fault: tracer::DiskFault);
     fn heal_disks(&mut self, id: FaultId);
+    /// A reading of the node's CPU clock, which need not go on across its exit.
+    fn cpu_time(&mut self, at: usize) -> Duration;
 
     fn request(&mut self, node: &NodeId, _: &supervisor::Request) {
         self.sim().records.fail(format!("this mode cannot act on single processes of {node}"));
@@ -114,7 +117,7 @@ pub(super) trait Driver {
 
     /// Runs until the coordinator finishes.
     fn drive(&mut self, interrupts: &mut mpsc::Receiver<()>, watcher: &mut dyn Watcher) {
-        let (began, cpu_before) = (Instant::now(), thread_cpu());
+        let (began, cpu_before) = (Instant::now(), cpu_meter::usage(UsageWho::RUSAGE_THREAD));
         let (mut flushed, mut shown) = (began, began);
         if let Some((at, request)) = watcher.debugger().map(|it| it.request()) {
             self.inspect(at, request);
@@ -204,8 +207,9 @@ pub(super) trait Driver {
         let Sim { stats, now, budget, .. } = self.sim();
         budget.log_use();
         stats.real = began.elapsed();
-        stats.cpu = thread_cpu().saturating_sub(cpu_before);
+        stats.cpu = cpu_meter::usage(UsageWho::RUSAGE_THREAD).saturating_sub(cpu_before);
         stats.virtual_ns = *now;
+        cpu_meter::add_starts_ms(stats.starts.as_millis() as u64);
         tracing::debug!(driver_cpu_ms = stats.cpu.as_millis());
     }
 
@@ -272,12 +276,24 @@ pub(super) trait Driver {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
             self.sim().records.status(now, &event);
+            self.measure_start(&event);
             for action in self.sim().coordinator.handle(now, event) {
                 events.extend(self.execute(action));
             }
         }
         // Time must advance between wake-ups.
         self.sim().wakeup = self.sim().coordinator.next_wakeup(now).map(|at| at.max(now + 1));
+    }
+
+    /// A node's start ends with its first answer to a health check.
+    fn measure_start(&mut self, event: &Event) {
+        if let Event::Polled { node, report, .. } = event
+            && *report != Report::Silent
+            && let Some((at, before)) = self.sim().starting.remove(node)
+        {
+            let used = self.cpu_time(at).saturating_sub(before);
+            self.sim().stats.starts += used;
+        }
     }
 
     /// Executes an action, and returns its immediate result.
@@ -293,6 +309,8 @@ pub(super) trait Driver {
                     observer.read_log(at, u64::MAX);
                 }
 
+                let cpu_before = self.cpu_time(at);
+                self.sim().starting.insert(node.clone(), (at, cpu_before));
                 let started = self.start(at, incarnation);
                 if let Some(observer) = self.sim().observer() {
                     observer.started(at, incarnation);
@@ -389,14 +407,4 @@ pub(super) trait Driver {
         }
         None
     }
-}
-
-/// Processor time that this thread has used.
-fn thread_cpu() -> Duration {
-    let usage = nix::sys::resource::getrusage(nix::sys::resource::UsageWho::RUSAGE_THREAD);
-    let Ok(usage) = usage else { return Duration::ZERO };
-    let time = |time: nix::sys::time::TimeVal| {
-        Duration::new(time.tv_sec().unsigned_abs(), time.tv_usec().unsigned_abs() as u32 * 1_000)
-    };
-    time(usage.user_time()) + time(usage.system_time())
 }

@@ -89,6 +89,8 @@ pub struct Stats {
     pub processes: Duration,
     /// CPU time of the driver thread.
     pub cpu: Duration,
+    /// CPU time of the nodes from each start to their first answer.
+    pub starts: Duration,
 }
 
 /// A finished run.
@@ -138,6 +140,8 @@ pub(super) struct Sim<T> {
     pub is_ending: bool,
     pub ending: Option<Ending>,
     pub stats: Stats,
+    /// The nodes that have not answered since their start, with their index and CPU time then.
+    pub starting: BTreeMap<NodeId, (usize, Duration)>,
     pub budget: Budget,
     /// Completed turns: the deterministic position of an interrupt.
     pub turns: u64,
@@ -197,6 +201,7 @@ impl<T> Sim<T> {
             is_ending: false,
             ending: None,
             stats: Stats::default(),
+            starting: BTreeMap::new(),
             turns: 0,
             stops: setup.stops,
             syscalls_max: setup.syscalls_max,

@@ -209,10 +209,13 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     out += "\n## Runs\n\n";
     if let Some(cpu_ms) = summary.cpu_ms {
         let cpu = Span(Duration::from_secs(cpu_ms.div_ceil(1_000)));
-        let _ = write!(
-            out,
-            "CPU time of whitewater and the nodes, until the last run ended: {cpu}.\n\n"
-        );
+        let _ =
+            write!(out, "CPU time of whitewater and the nodes, until the last run ended: {cpu}");
+        let shares = summary.cpu_shares.as_ref();
+        let _ = write!(out, "{}.\n\n", shares.map_or_default(|it| format!(" ({})", it.headline())));
+        for advice in shares.iter().flat_map(|it| &it.advice) {
+            let _ = write!(out, "{advice}\n\n");
+        }
     }
     out +=
         "| settings | runs | violations | undecided | effective faults |\n|---|---|---|---|---|\n";

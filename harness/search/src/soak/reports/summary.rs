@@ -75,6 +75,9 @@ pub struct Summary {
     pub planned: Option<u64>,
     /// CPU time of the harness, the nodes and all helpers; null if no run recorded it.
     pub cpu_ms: Option<u64>,
+    /// How it divides.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cpu_shares: Option<crate::soak::tally::costs::CpuShares>,
     pub violations: u64,
     pub undecided: u64,
     /// The undecided runs that are vacuous episodes or cases, and exempt from `undecided_max`.
@@ -466,6 +469,7 @@ impl Summary {
                 plan.base.is_none() && !key.is_known && tally.counting(it, today) == 0
             }),
             cpu_ms: tally.cpu_ms,
+            cpu_shares: tally.costs.shares(),
             undecided_max: criteria.undecided_max,
             undecided_reason: unproven
                 .or_else(|| criteria.unmet(tally, extent, today))

@@ -127,6 +127,7 @@ impl Place {
             is_starved: false,
             base: None,
             cpu_ms: None,
+            node_cpu: None,
             system,
             verdict,
             violated: Vec::new(),

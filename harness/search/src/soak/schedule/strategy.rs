@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use cluster::host::cpu_meter::CpuMeter;
+use cluster::host::cpu_meter::{CpuMeter, NodeTime};
 use cluster::host::machine;
 use engine::driver::storage;
 use judge::signature::RAFT_SUITE;
@@ -64,6 +64,7 @@ struct Scheduler<'a, D> {
     cpu: CpuMeter,
     /// The CPU time already attributed to records, in milliseconds.
     cpu_recorded: u64,
+    node_cpu_recorded: NodeTime,
     /// The file stamps and version of each cell's system.
     systems: Vec<Build>,
     /// Failed runs to repeat on the current version, scheduled before new runs.
@@ -122,6 +123,7 @@ pub fn run(
         next_save: Instant::now() + REPORT_EVERY,
         cpu: CpuMeter::start(),
         cpu_recorded: 0,
+        node_cpu_recorded: NodeTime::total(),
         systems: Vec::new(),
         reruns: BTreeSet::new(),
         retries: Retries::default(),
@@ -541,13 +543,15 @@ impl<D> Scheduler<'_, D> {
         if is_discarded && self.is_past_deadline() && problem.is_none() {
             let is_plain = origin == Origin::fresh(record.seed);
             let (origin, cpu_ms) = ((!is_plain).then_some(origin), Some(self.take_cpu_ms()));
+            let node_cpu = Some(self.node_cpu_recorded.take());
             if let Err(error) =
-                self.store.add_cancelled(Record { origin, cpu_ms, ..record.clone() })
+                self.store.add_cancelled(Record { origin, cpu_ms, node_cpu, ..record.clone() })
             {
                 self.stop(exit_code::HARNESS_FAILURE, storage::explain(&error));
             }
         } else if !is_discarded {
             record.cpu_ms = Some(self.take_cpu_ms());
+            record.node_cpu = Some(self.node_cpu_recorded.take());
             let plan = self.store.plan();
             let lacks_faults = record.faults.iter().flatten().all(|(_, it)| it.effective == 0);
             let lacks_successes = record.ok_under_faults == Some(0)

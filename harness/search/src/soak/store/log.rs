@@ -121,6 +121,9 @@ pub struct Record {
     /// The soak's CPU time since its previous record, if it was measured.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cpu_ms: Option<u64>,
+    /// The nodes' part of it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node_cpu: Option<cluster::host::cpu_meter::NodeTime>,
     /// The version of the system under test.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub system: String,
@@ -186,6 +189,12 @@ pub struct Record {
 }
 
 impl Record {
+    /// In milliseconds. CPU time does not depend on the host's load, but only a traced run has its
+    /// own measured.
+    pub fn cost(&self) -> Option<u64> {
+        self.cost_ms.or(self.wall_ms)
+    }
+
     pub(crate) const FIRST_RETRY: u64 = Night::FIRST_EXTRA;
 
     pub fn findings(&self) -> impl Iterator<Item = &StoredFinding> {

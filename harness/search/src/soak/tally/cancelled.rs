@@ -43,7 +43,7 @@ impl Cancelled {
 
     pub(super) fn add_finished(&mut self, record: &Record) {
         self.runs.remove(&record.run);
-        if let Some(cost) = cost_ms(record) {
+        if let Some(cost) = record.cost() {
             let costliest = self.costliest_ms.entry((record.cell, length(record))).or_default();
             *costliest = cost.max(*costliest);
         }
@@ -52,7 +52,7 @@ impl Cancelled {
     /// The first run that had run away, with the evidence as its reason.
     pub fn runaway(&self) -> Option<FirstRun> {
         self.runs.values().find_map(|record| {
-            let (cost, (costliest, factor)) = (cost_ms(record)?, self.yardstick(record)?);
+            let (cost, (costliest, factor)) = (record.cost()?, self.yardstick(record)?);
             let reason = format!(
                 "it had cost {:.1} s, and no finished run more than {:.1} s",
                 cost as f64 / 1e3,
@@ -67,7 +67,7 @@ impl Cancelled {
     /// The first cancelled run, with its cost as its reason.
     pub fn first(&self) -> Option<FirstRun> {
         let record = self.runs.values().next()?;
-        let reason = format!("it had cost {:.1} s", cost_ms(record)? as f64 / 1e3);
+        let reason = format!("it had cost {:.1} s", record.cost()? as f64 / 1e3);
         Some(FirstRun { reason, ..FirstRun::of(record) })
     }
 
@@ -78,11 +78,6 @@ impl Cancelled {
         let costliest = of_cell.map(|(_, cost)| cost).max().or(self.costliest_ms.values().max())?;
         Some((*costliest, if has_peer { FACTOR } else { UNLIKE_FACTOR }))
     }
-}
-
-/// CPU time does not depend on the host's load, but only a traced run has its own measured.
-fn cost_ms(record: &Record) -> Option<u64> {
-    record.cost_ms.or(record.wall_ms)
 }
 
 fn length(record: &Record) -> Length {

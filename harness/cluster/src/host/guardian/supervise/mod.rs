@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::resource::UsageWho;
 use nix::sys::signalfd::{SfdFlags, SignalFd};
 use protocol::NodeId;
 use protocol::framing::{FrameDecoder, Framing};
@@ -99,7 +100,8 @@ impl Supervisor {
             // Errors are ignored, because the harness also removes the directory.
             let _ = fs::remove_dir_all(directory);
         }
-        self.emit(&GuardianEvent::Finished { orphans_killed });
+        let cpu_ms = crate::host::cpu_meter::usage(UsageWho::RUSAGE_CHILDREN).as_millis() as u64;
+        self.emit(&GuardianEvent::Finished { orphans_killed, cpu_ms });
         Ok(())
     }
 

@@ -136,6 +136,15 @@ impl Driver for Lockstep {
         self.nodes[at].disk_faults.add(id, fault);
     }
 
+    fn cpu_time(&mut self, at: usize) -> std::time::Duration {
+        if self.nodes[at].pipe.is_none() {
+            return std::time::Duration::ZERO;
+        }
+        self.drain_guardian();
+        let pid = self.host_pids.get(&(self.nodes[at].id.clone(), self.nodes[at].incarnation));
+        pid.and_then(|pid| cluster::host::cpu_meter::of_process((*pid)?)).unwrap_or_default()
+    }
+
     fn heal_disks(&mut self, id: FaultId) {
         for node in &mut self.nodes {
             if node.disk_faults.heal(id) {

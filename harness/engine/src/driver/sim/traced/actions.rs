@@ -130,6 +130,10 @@ impl Driver for Traced {
         }
     }
 
+    fn cpu_time(&mut self, at: usize) -> std::time::Duration {
+        self.machine.cpu_time_on(at)
+    }
+
     fn heal_disks(&mut self, id: FaultId) {
         self.machine.remove_disk_fault(id.0);
     }

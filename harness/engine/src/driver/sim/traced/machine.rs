@@ -625,6 +625,7 @@ impl Traced {
         let unkeyed = unkeyed.map(|(_, name)| name.to_owned()).collect();
         let cpu_ms = self.machine.cpu_time().as_millis() as u64;
         cluster::host::cpu_meter::add_traced_ms(cpu_ms);
+        cluster::host::cpu_meter::add_nodes_ms(cpu_ms);
         self.sim.records.write(|recorder| {
             recorder.update(|manifest| {
                 manifest.traced_cpu_ms = Some(cpu_ms);
