@@ -313,6 +313,13 @@ fn a_case_ends_once_all_nodes_have_committed_and_else_at_its_limit() {
     let (agreed, waited) = (lengths(script.clone()), lengths(script + pause));
     assert!(agreed[0] < 500 && agreed[1] < 500, "{agreed:?}");
     assert!(waited[0] >= 5_000 && waited[1] > 500, "{waited:?}");
+
+    scene.whitewater("conform raft --raft --case split-vote --out case").expect(VALID);
+    let times = &read_json(&scene.runs("case")[0].join("run.json"))["times"];
+    assert!(
+        times["end"].as_u64() < times["healed_at"].as_u64().map(|it| it + 500_000_000),
+        "{times}"
+    );
 }
 
 #[test]

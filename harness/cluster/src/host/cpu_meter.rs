@@ -24,7 +24,7 @@ static STARTS_MS: AtomicU64 = AtomicU64::new(0);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeTime {
     pub all_ms: u64,
-    /// The part until each start first answered. Only lockstep measures it.
+    /// The part from each start until the node listens or answers. Only lockstep measures it.
     pub starts_ms: u64,
 }
 
@@ -94,8 +94,7 @@ pub fn usage(who: UsageWho) -> Duration {
     Duration::from_micros(time.unsigned_abs())
 }
 
-/// The CPU time of a live process and of the descendants that it has waited for, such as those of a
-/// shell script.
+/// The CPU time of a live process and its descendants, such as those of a shell script.
 pub fn of_process(pid: i32) -> Option<Duration> {
     /// The position of `cutime` and `cstime` after the name, in proc_pid_stat(5).
     const REAPED_AT: usize = 13;
@@ -105,5 +104,12 @@ pub fn of_process(pid: i32) -> Option<Duration> {
     let reaped = stat.rsplit_once(')')?.1.split_whitespace().skip(REAPED_AT).take(2);
     let ticks: u64 = reaped.filter_map(|it| it.parse::<u64>().ok()).sum();
     let per_second = rustix::param::clock_ticks_per_second();
-    Some(Duration::from(own) + Duration::from_millis(ticks * 1_000 / per_second))
+    let reaped = Duration::from_millis(ticks * 1_000 / per_second);
+
+    // Each thread has a list of its own. Reading all of /proc would cost more than a start.
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).ok()?.flatten();
+    let lists = threads.flat_map(|it| std::fs::read_to_string(it.path().join("children")));
+    let children = String::from_iter(lists);
+    let live = children.split_whitespace().filter_map(|it| of_process(it.parse().ok()?));
+    Some(Duration::from(own) + reaped + live.sum::<Duration>())
 }

@@ -3,7 +3,7 @@
 //! pyenv's shim starts some forty programs, which cost more than a short run's node does.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
@@ -11,10 +11,8 @@ use std::time::Duration;
 use super::command::finish_within;
 use super::environment;
 
-const PROGRAM: &str = "python3";
-
-/// What selects a version: the shim, the working directory, and variables such as `PYENV_VERSION`.
-type Selection = (PathBuf, PathBuf, Vec<(String, String)>);
+/// What selects a version: the shim, and variables such as `PYENV_VERSION`.
+type Selection = (PathBuf, Vec<(String, String)>);
 
 static INTERPRETERS: Mutex<BTreeMap<Selection, Option<PathBuf>>> = Mutex::new(BTreeMap::new());
 
@@ -25,25 +23,22 @@ pub(crate) fn interpreter(mut command: Command) -> Option<PathBuf> {
     Some(PathBuf::from(String::from_utf8(output.stdout).ok()?)).filter(|it| it.is_file())
 }
 
-/// Whether a word of a command suggests that it runs Python.
-pub fn is_suggested_by(word: &str) -> bool {
-    word.contains("python") || word.ends_with(".py")
-}
-
-/// Puts the interpreter's directory before the shim's in the `PATH` of a program that starts below
-/// `directory` with the variables `env`. The shim would do the same.
-pub fn bypass_shim(env: &mut BTreeMap<String, String>, directory: &Path) -> Option<()> {
+/// If a command's `program` is a shim of Python, puts the interpreter's directory before the shim's
+/// in the command's `PATH`, as the shim would. The version is that of whitewater's own working
+/// directory, as for `describe` and in the user's shell.
+pub fn bypass_shim(program: &str, env: &mut BTreeMap<String, String>) -> Option<()> {
+    let program = Some(program).filter(|it| it.starts_with("python") && !it.contains('/'))?;
     let path = env.get("PATH").cloned().or_else(|| std::env::var("PATH").ok())?;
     let mut entries = Vec::from_iter(std::env::split_paths(&path));
-    let at = entries.iter().position(|it| it.join(PROGRAM).is_file())?;
+    let at = entries.iter().position(|it| it.join(program).is_file())?;
     let shims = Some(&entries[at]).filter(|it| it.ends_with("shims"))?;
 
     let selectors = env.clone().into_iter().filter(|(name, _)| name.ends_with("_VERSION"));
-    let selection = (shims.join(PROGRAM), directory.to_owned(), selectors.collect());
+    let selection = (shims.join(program), selectors.collect());
     let mut known = INTERPRETERS.lock().unwrap_or_else(PoisonError::into_inner);
-    let found = known.entry(selection).or_insert_with_key(|(shim, ..)| {
+    let found = known.entry(selection).or_insert_with_key(|(shim, _)| {
         let mut command = environment::command(shim);
-        command.envs(&*env).current_dir(directory);
+        command.envs(&*env);
         interpreter(command)
     });
 
@@ -60,6 +55,8 @@ mod tests {
     use std::fs;
 
     use super::*;
+
+    const PROGRAM: &str = "python3";
 
     #[test]
     fn a_shim_is_asked_once_for_each_version_and_only_its_own_versions_are_added() {
@@ -78,19 +75,21 @@ mod tests {
         crate::host::command::run_within(&argv, std::process::Stdio::null(), limit).unwrap();
 
         let given = format!("/none:{root}/shims:/bin");
-        let path_with = |interpreter: &str| {
+        let path_with = |program: &str, interpreter: &str| {
             let env = [("PATH", given.as_str()), ("PYENV_VERSION", interpreter)];
             let mut env = env.map(|(name, value)| (name.to_owned(), value.to_owned())).into();
-            bypass_shim(&mut env, manager.path());
+            bypass_shim(program, &mut env);
             env["PATH"].clone()
         };
         for version in [1, 2, 1] {
             let expected = format!("/none:{root}/{version}/bin:{root}/shims:/bin");
-            assert_eq!(path_with(&format!("{root}/{version}/bin/{PROGRAM}")), expected);
+            assert_eq!(path_with(PROGRAM, &format!("{root}/{version}/bin/{PROGRAM}")), expected);
         }
         assert_eq!(fs::read(manager.path().join("calls")).unwrap().len(), 2);
 
-        assert_eq!(path_with("/bin/sh"), given);
-        assert_eq!(path_with("not installed"), given);
+        assert_eq!(path_with(PROGRAM, "/bin/sh"), given);
+        assert_eq!(path_with(PROGRAM, "not installed"), given);
+        // A script may enter another directory first.
+        assert_eq!(path_with("sh", &format!("{root}/1/bin/{PROGRAM}")), given);
     }
 }

@@ -341,10 +341,8 @@ impl Launcher {
         } else {
             system.extend_path(&mut env, &places);
             // Under ptrace, a shim's syscalls are part of what a seed gives.
-            let is_traced = self.surroundings.host.is_some();
-            let mut words = argv.iter().chain(system.requires.keys());
-            if !is_traced && words.any(|it| python::is_suggested_by(it)) {
-                python::bypass_shim(&mut env, self.run_dir.path().parent().unwrap_or(&node_dir));
+            if self.surroundings.host.is_none() {
+                python::bypass_shim(&argv[0], &mut env);
             }
 
             let user = system.user.as_ref().map(|user| user.account_in(&places)).transpose();

@@ -6,7 +6,8 @@ struct ww_ticker ww_ticker_new(int64_t now, int64_t period) {
 }
 
 int64_t ww_ticker_deadline(struct ww_ticker *ticker, int64_t idle) {
-    ticker->deferred = idle > 0 ? idle : 0;
+    const int64_t idle_max = 1 << 20; // Keeps the deadline from overflowing.
+    ticker->deferred = idle < 0 ? 0 : idle < idle_max ? idle : idle_max;
     return ticker->next + ticker->deferred * ticker->period;
 }
 

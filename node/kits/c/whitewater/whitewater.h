@@ -114,8 +114,8 @@ struct ww_ticker ww_ticker_new(int64_t now, int64_t period);
 // an input comes first. Too low a number costs only time.
 int64_t ww_ticker_deadline(struct ww_ticker *ticker, int64_t idle);
 
-// The number of ticks to make now, before any input. A paused process gets no ticks, so each period
-// beyond the deadline cancels an idle one.
+// The number of ticks to make now, before any input. Only a missed deadline shows a pause. Each
+// period beyond it cancels an idle tick.
 int64_t ww_ticker_due(struct ww_ticker *ticker, int64_t now);
 
 // Store: the state machine for read, write and cas. Thread-safe.

@@ -44,10 +44,11 @@ func (n *Node) runLockstep() {
 	// Steps are sequential, and idle threads would spend a quarter of the CPU time looking for work.
 	runtime.GOMAXPROCS(1)
 
-	s := &stepper{out: bufio.NewWriter(rawPipe(syscall.Stdout))}
+	in, out := lockstepPipes()
+	s := &stepper{out: bufio.NewWriter(out)}
 	n.now = func() time.Duration { return s.step.Now }
 	n.send = func(message envelope) { s.effect(message) }
-	eachLine(rawPipe(syscall.Stdin), func(line []byte) {
+	eachLine(in, func(line []byte) {
 		s.step, s.effects = Decode[step](line), 0
 		s.haltIfDue()
 		n.tick(s)

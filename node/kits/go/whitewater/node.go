@@ -114,7 +114,8 @@ func (n *Node) Every(period time.Duration, fire func()) {
 }
 
 // Ticks is Every for a library that counts ticks; call it once. idle returns a number of ticks that
-// will only count, unless an input comes first. They cost no step, and precede the next input.
+// will only count, such as timeout - elapsed - 1. In lockstep they cost no step, and precede the
+// next input. If one of them acts, the node stops.
 func (n *Node) Ticks(period time.Duration, tick func(), idle func() int) {
 	n.ticks = &ticks{NewTicker(n.now(), period), tick, idle}
 }
@@ -130,7 +131,7 @@ func (n *Node) tick(steps *stepper) {
 		n.ticks.tick()
 	}
 	if steps != nil && steps.effects > 0 {
-		fmt.Fprintln(os.Stderr, "whitewater: a tick that was called idle has acted, and may be late")
+		Misconfigured(errors.New("the wrapper counts too many ticks as idle: one of them has acted"))
 	}
 	if isActive {
 		n.ticks.tick()
@@ -160,7 +161,11 @@ func (n *Node) fireTimers() (deadline time.Duration, exists bool) {
 		deadline = n.timers[0].deadline
 	}
 	if n.ticks != nil {
-		deadline = min(deadline, n.ticks.Deadline(n.ticks.idle()))
+		idle := 0
+		if n.steps != nil {
+			idle = n.ticks.idle()
+		}
+		deadline = min(deadline, n.ticks.Deadline(idle))
 	}
 	return deadline, deadline < math.MaxInt64
 }

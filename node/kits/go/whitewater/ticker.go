@@ -2,6 +2,9 @@ package whitewater
 
 import "time"
 
+// idleMax keeps a deadline from overflowing.
+const idleMax = 1 << 20
+
 // Ticker ticks a library that counts ticks, and sleeps through those that only count.
 type Ticker struct {
 	period, next time.Duration
@@ -17,12 +20,12 @@ func NewTicker(now, period time.Duration) *Ticker {
 // Deadline returns the time of the next tick that can act. idle is a number of ticks that certainly
 // cannot, unless an input comes first. Too low a number costs only time.
 func (t *Ticker) Deadline(idle int) time.Duration {
-	t.deferred = time.Duration(max(idle, 0))
+	t.deferred = time.Duration(min(max(idle, 0), idleMax))
 	return t.next + t.deferred*t.period
 }
 
 // Due returns the idle ticks to make up for, and whether another one follows. Make them before any
-// input. A paused process gets no ticks, so each period beyond the deadline cancels an idle one.
+// input. Only a missed deadline shows a pause. Each period beyond it cancels an idle tick.
 func (t *Ticker) Due(now time.Duration) (idle int, isActive bool) {
 	deferred := t.deferred
 	t.deferred = 0

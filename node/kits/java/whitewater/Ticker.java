@@ -5,6 +5,9 @@ package whitewater;
  * that of {@link System#nanoTime}. Use it under the library's lock.
  */
 public final class Ticker {
+    /** Keeps a deadline from overflowing. */
+    private static final long IDLE_MAX = 1 << 20;
+
     private final long period;
     private long next;
     /** The number of ticks from {@code next} on that {@link #deadline} has put off. */
@@ -21,13 +24,13 @@ public final class Ticker {
      * comes first. Too low a number costs only time.
      */
     public long deadline(long idle) {
-        deferred = Math.max(idle, 0);
+        deferred = Math.clamp(idle, 0, IDLE_MAX);
         return next + deferred * period;
     }
 
     /**
-     * The number of ticks to make now, before any input. A paused process gets no ticks, so each period beyond the
-     * deadline cancels an idle one.
+     * The number of ticks to make now, before any input. Only a missed deadline shows a pause. Each period beyond it
+     * cancels an idle tick.
      */
     public long due(long now) {
         long idle = deferred;

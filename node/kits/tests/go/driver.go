@@ -1,4 +1,4 @@
-// Runs the commands of raft_log.py and ticker.py on the Go kit.
+// Runs the commands of raft_log.py and ticker.py, or the node of idle_ticks.py, on the Go kit.
 package main
 
 import (
@@ -31,9 +31,23 @@ func runTicker() {
 	}
 }
 
+func startTicking(node *ww.Node) ww.Handler {
+	ticks := 0
+	node.Ticks(10*time.Millisecond, func() {
+		if ticks++; ticks%5 == 0 {
+			node.Send("n2", ww.Fields{"type": "beat"})
+		}
+	}, func() int { return 4 - ticks%5 + ww.Option(node.Launch, "excess", 0) })
+	return nil
+}
+
 func main() {
-	if os.Args[1] == "ticker" {
+	switch os.Args[1] {
+	case "ticker":
 		runTicker()
+		return
+	case "lockstep":
+		ww.Run(ww.Description{}, startTicking)
 		return
 	}
 

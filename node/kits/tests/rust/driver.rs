@@ -1,8 +1,34 @@
-//! Runs the commands of raft_log.py and ticker.py on the Rust kit.
+//! Runs the commands of raft_log.py and ticker.py, or the node of idle_ticks.py, on the Rust kit.
 
 use std::time::Duration;
 
-use whitewater_node::{Launch, LogEntry, RaftLog, Ticker};
+use whitewater_node::{Io, Json, Launch, LogEntry, Node, RaftLog, Request, Ticker, json};
+
+struct Ticking(u32);
+
+impl Node for Ticking {
+    const FEATURES: &[&str] = &[];
+
+    fn start(io: &mut Io, _: Vec<Json>) -> Ticking {
+        io.start_ticks(Duration::from_millis(10));
+        Ticking(0)
+    }
+
+    fn tick(&mut self, io: &mut Io) {
+        self.0 = (self.0 + 1) % 5;
+        if self.0 == 0 {
+            io.send("n2", json!({"type": "beat"}));
+        }
+    }
+
+    fn idle_ticks(&self, io: &Io) -> u32 {
+        4 - self.0 + io.launch.option("excess", Json::as_u64) as u32
+    }
+
+    fn request(&mut self, _: &mut Io, _: Request) {}
+    fn message(&mut self, _: &mut Io, _: &str, _: Json) {}
+    fn timer(&mut self, _: &mut Io, _: &str) {}
+}
 
 fn run_ticker() {
     let mut ticker = Ticker::new(Duration::ZERO, Duration::from_nanos(10));
@@ -15,8 +41,10 @@ fn run_ticker() {
 }
 
 fn main() {
-    if std::env::args().any(|it| it == "ticker") {
-        return run_ticker();
+    match std::env::args().nth(1).as_deref() {
+        Some("ticker") => return run_ticker(),
+        Some("lockstep") => return whitewater_node::run::<Ticking>("0"),
+        _ => {}
     }
 
     let mut log = RaftLog::open(&Launch::from_args("0", &[]), true);

@@ -7,11 +7,11 @@
 
 use protocol::NodeId;
 use results::script::{EventTrigger, ScriptedFault};
+use results::spelling;
 use serde::Deserialize as _;
 use serde_json::{Map, Value as Json};
 
 use super::moments::Condition;
-use crate::system::observer;
 
 /// The parameter whose value is `true`, or the trigger that ends the stage early.
 pub const STAGE: &str = "stage";
@@ -43,13 +43,13 @@ pub fn check(script: &ScriptedFault, nodes: &[NodeId]) -> Result<(), String> {
         return Err(format!("`ask` needs a membership fault and the id of a node, not {asked}"));
     }
     if let Some(field) = script.params.get(AGREE) {
-        let is_simple = |it: EventTrigger| it.node.is_none() && it.count.is_none();
-        let event = end(script).and_then(|it| it.trace.clone().filter(|_| is_simple(it)));
-        let Some((event, field)) = event.zip(field.as_str()) else {
+        let is_of_all =
+            |it: EventTrigger| it.trace.is_some() && it.node.is_none() && it.count.is_none();
+        let Some(field) = field.as_str().filter(|_| end(script).is_some_and(is_of_all)) else {
             let wanted = "a field's name, and a `stage` with a `trace` but no `node` or `count`";
             return Err(format!("`agree` needs {wanted}"));
         };
-        observer::check_field(&event, field, &Json::from(0))?;
+        spelling::require("field of `agree`", field, ["idx", "term"], "")?;
     }
     let Some(stage) = script.params.get(STAGE) else { return Ok(()) };
     if script.lasts.is_none() || script.when.is_some() {

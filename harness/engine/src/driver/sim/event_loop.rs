@@ -181,6 +181,7 @@ pub(super) trait Driver {
                 self.offer(debugger);
             }
             self.enforce_budget();
+            self.measure_starts(None);
 
             let sim = self.sim();
             // A cluster that is stuck needs time to be found so.
@@ -276,7 +277,11 @@ pub(super) trait Driver {
         let mut events = VecDeque::from([event]);
         while let Some(event) = events.pop_front() {
             self.sim().records.status(now, &event);
-            self.measure_start(&event);
+            if let Event::Polled { node, report, .. } = &event
+                && *report != Report::Silent
+            {
+                self.measure_starts(Some(node));
+            }
             for action in self.sim().coordinator.handle(now, event) {
                 events.extend(self.execute(action));
             }
@@ -285,15 +290,18 @@ pub(super) trait Driver {
         self.sim().wakeup = self.sim().coordinator.next_wakeup(now).map(|at| at.max(now + 1));
     }
 
-    /// A node's start ends with its first answer to a health check.
-    fn measure_start(&mut self, event: &Event) {
-        if let Event::Polled { node, report, .. } = event
-            && *report != Report::Silent
-            && let Some((at, before)) = self.sim().starting.remove(node)
-        {
-            let used = self.cpu_time(at).saturating_sub(before);
-            self.sim().stats.starts += used;
-        }
+    /// A node's start ends when it listens on a port, or first answers a health check.
+    fn measure_starts(&mut self, has_answered: Option<&NodeId>) {
+        let mut starting = std::mem::take(&mut self.sim().starting);
+        starting.retain(|node, &mut (at, before)| {
+            let is_over = has_answered == Some(node) || !self.listeners(at).is_empty();
+            if is_over {
+                let used = self.cpu_time(at).saturating_sub(before);
+                self.sim().stats.starts += used;
+            }
+            !is_over
+        });
+        self.sim().starting = starting;
     }
 
     /// Executes an action, and returns its immediate result.

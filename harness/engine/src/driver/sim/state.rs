@@ -89,7 +89,7 @@ pub struct Stats {
     pub processes: Duration,
     /// CPU time of the driver thread.
     pub cpu: Duration,
-    /// CPU time of the nodes from each start to their first answer.
+    /// CPU time of the nodes from each start until they listen or answer.
     pub starts: Duration,
 }
 
@@ -140,7 +140,7 @@ pub(super) struct Sim<T> {
     pub is_ending: bool,
     pub ending: Option<Ending>,
     pub stats: Stats,
-    /// The nodes that have not answered since their start, with their index and CPU time then.
+    /// The nodes that are still starting, with their index and their CPU time before.
     pub starting: BTreeMap<NodeId, (usize, Duration)>,
     pub budget: Budget,
     /// Completed turns: the deterministic position of an interrupt.

@@ -28,7 +28,7 @@ pub struct Costs {
 pub struct CpuShares {
     /// With client programs. In real time, also with their starts.
     pub nodes: u64,
-    /// Until each first answers; 0 in real time.
+    /// Until each listens or answers; 0 in real time.
     pub starts: u64,
     /// The rest, with shrinking.
     pub whitewater: u64,
@@ -59,9 +59,8 @@ impl Costs {
         let mut advice = Vec::new();
         if starts > DOMINANT_PERCENT {
             advice.push(
-                "Starts dominate. Let `command` name the program itself, and not a launcher such \
-                 as `go run` or a version manager's shim. If the program is slow to start, raise \
-                 `--time-limit` and `--fault-interval`."
+                "Starts dominate. If `command` has a launcher, such as `go run` or a wrapper \
+                 script, name the program itself. Otherwise let it load less before it serves."
                     .to_owned(),
             );
         }

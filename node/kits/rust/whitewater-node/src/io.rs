@@ -181,7 +181,8 @@ impl Io {
     }
 
     pub(crate) fn next_deadline(&mut self, idle_ticks: u32) -> Option<Duration> {
-        let tick = self.ticker.as_mut().map(|ticker| ticker.deadline(idle_ticks));
+        let idle = if matches!(self.transport, Transport::Lockstep(_)) { idle_ticks } else { 0 };
+        let tick = self.ticker.as_mut().map(|ticker| ticker.deadline(idle));
         self.timers.values().copied().chain(tick).min()
     }
 

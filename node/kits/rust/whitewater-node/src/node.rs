@@ -10,7 +10,7 @@ use crate::launch::{Description, Mode};
 use crate::output::print_line;
 use crate::tcp::{dial, listen, read_lines};
 use crate::trace::Events;
-use crate::{Bug, Io, Json, Launch, Request, Trace, json, serve_clients};
+use crate::{Bug, Io, Json, Launch, Request, Trace, invalid_configuration, json, serve_clients};
 
 /// Readers block while this many inputs wait for the node.
 const MAX_QUEUED: usize = 1024;
@@ -45,8 +45,8 @@ pub trait Node {
     /// Ticks the library, after [`Io::start_ticks`].
     fn tick(&mut self, _io: &mut Io) {}
 
-    /// A number of ticks that will only count, unless an input comes first. They cost no step, and
-    /// precede the next input.
+    /// A number of ticks that will only count, such as `timeout - elapsed - 1`. In lockstep they cost
+    /// no step, and precede the next input. If one of them acts, the node stops.
     fn idle_ticks(&self, _io: &Io) -> u32 {
         0
     }
@@ -181,7 +181,7 @@ fn tick(node: &mut impl Node, io: &mut Io) {
         node.tick(io);
     }
     if io.effects > effects {
-        eprintln!("whitewater: a tick that was called idle has acted, and may be late");
+        invalid_configuration("the wrapper counts too many ticks as idle: one of them has acted");
     }
 
     if is_active {

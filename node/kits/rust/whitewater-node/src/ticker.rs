@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+/// Keeps a deadline in nanoseconds from overflowing.
+const IDLE_MAX: u32 = 1 << 20;
+
 /// Ticks a library, and sleeps through the ticks that only count.
 pub struct Ticker {
     period: Duration,
@@ -19,12 +22,12 @@ impl Ticker {
     /// The time of the next tick that can act. `idle` is a number of ticks that certainly cannot,
     /// unless an input comes first. Too low a number costs only time.
     pub fn deadline(&mut self, idle: u32) -> Duration {
-        self.deferred = idle;
-        self.next + self.period * idle
+        self.deferred = idle.min(IDLE_MAX);
+        self.next + self.period * self.deferred
     }
 
     /// The idle ticks to make up for, and whether another one follows. Make them before any input.
-    /// A paused process gets no ticks, so each period beyond the deadline cancels an idle one.
+    /// Only a missed deadline shows a pause. Each period beyond it cancels an idle tick.
     pub fn due(&mut self, now: Duration) -> (u32, bool) {
         let deferred = std::mem::take(&mut self.deferred);
         let Some(since) = now.checked_sub(self.next) else { return (0, false) };

@@ -326,7 +326,7 @@ impl Driver for Traced {
             begun.map_err(|error| format!("cannot use its pipes: {error}"))?;
         } else {
             self.sim.schedule(
-                self.sim.now + limits::HEALTH_INTERVAL,
+                self.sim.now + self.health_interval(at),
                 Timer::HealthPoll { node: at, incarnation },
             );
         }

@@ -7,8 +7,9 @@ pub use crate::driver::container::NODE_FOLDER as FOLDER;
 /// is used only to aim faults and to sample the Raft log.
 pub const HEALTH_INTERVAL: Nanos = 1_000_000_000;
 
-/// Interval of the health checks of stdio nodes.
-pub const STDIO_HEALTH_INTERVAL: Nanos = 250_000_000;
+/// The interval for nodes that use stdio or answer `status` themselves. Such a check is cheap, and
+/// the cluster idles until the next one, both before the workload and after it.
+pub const SHORT_HEALTH_INTERVAL: Nanos = 250_000_000;
 
 /// A write to a full standard input is retried at least this often.
 pub const FULL_PIPE_RETRY: Nanos = 5_000_000;

@@ -380,6 +380,14 @@ impl Traced {
         }
     }
 
+    pub(super) fn health_interval(&self, at: usize) -> Nanos {
+        match self.sim.launcher.system.client.is_none() && self.nodes[at].health.check.has_status()
+        {
+            true => limits::SHORT_HEALTH_INTERVAL,
+            false => limits::HEALTH_INTERVAL,
+        }
+    }
+
     /// Starts a health check.
     pub(super) fn poll_health(&mut self, at: usize, incarnation: u32) {
         let node = &mut self.nodes[at];
@@ -409,7 +417,7 @@ impl Traced {
     /// Dispatches a health check's result and schedules the next one, at once if it is incomplete.
     pub(super) fn polled(&mut self, node: usize, events: Vec<Event>) {
         let is_over = events.iter().any(|event| matches!(event, Event::Polled { .. }));
-        let next = if is_over { self.sim.now + limits::HEALTH_INTERVAL } else { self.sim.now };
+        let next = if is_over { self.sim.now + self.health_interval(node) } else { self.sim.now };
         let incarnation = self.nodes[node].incarnation;
         self.sim.schedule(next, Timer::HealthPoll { node, incarnation });
         for event in events {

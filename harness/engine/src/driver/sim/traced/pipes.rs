@@ -72,7 +72,7 @@ impl Stdio {
                 config,
                 &launcher.byzantine,
                 check,
-                limits::STDIO_HEALTH_INTERVAL,
+                limits::SHORT_HEALTH_INTERVAL,
                 latency,
             ),
             pipes: plan.nodes.iter().map(|_| None).collect(),

@@ -7,6 +7,8 @@ import (
 	"unsafe"
 )
 
+func lockstepPipes() (io.Reader, io.Writer) { return rawPipe(syscall.Stdin), rawPipe(syscall.Stdout) }
+
 // rawPipe reads and writes without telling Go's scheduler. In lockstep every call blocks briefly.
 // The scheduler would hand its only processor to another thread and back, which triples the
 // context switches of a step.

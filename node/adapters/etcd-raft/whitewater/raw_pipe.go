@@ -1,1 +1,0 @@
-../../../kits/go/whitewater/raw_pipe.go

@@ -1,0 +1,1 @@
+../../../kits/go/whitewater/raw_pipe_linux.go
