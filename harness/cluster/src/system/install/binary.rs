@@ -196,7 +196,8 @@ mod tests {
             let path =
                 if matches!(name, "zookeeper" | "kafka" | "ratis") { "/bin" } else { "/bin/sh" };
             let system = with_binary(System::load(name).unwrap(), path).unwrap();
-            assert!(system.command.concat().contains(OWN_BINARY), "{name}");
+            let mut texts = system.command.iter().chain(system.env.values());
+            assert!(texts.any(|it| it.contains(OWN_BINARY)), "{name}");
             // The jars of Ratis are a library, whose wrapper must still be built.
             assert_eq!(system.build.is_empty(), name != "ratis", "{name}");
         }
