@@ -47,8 +47,7 @@ impl SnapshotEffects {
         let has_whole_steps = input.shows_log_after_steps();
         let step = self.steps.entry(place.node()).or_default();
         let (truncated, lowered) = match kind {
-            // Between two whole logs, a snapshot of a prefix looks like the node's own, whoever
-            // sent it.
+            // Between two whole logs, InstallSnapshot of a prefix looks like a compaction.
             TraceKind::Snap(snap) if snap.op == "install" || has_whole_steps => {
                 (step.snapshot, step.is_log_settled) = (Some(Mark { place, idx: snap.idx }), false);
                 (None, None)

@@ -26,7 +26,7 @@ fn campaigns(record: &Record, node: Node, period: &Period) -> BTreeSet<u64> {
 }
 
 /// How often a voter refused a candidate although its vote was free. Without events of refusals, a
-/// term counts if the voter entered it while the candidate campaigned, and voted for nobody.
+/// term counts if the voter entered it while the candidate campaigned, and its votedFor stayed null.
 pub fn refusals(record: &Record, voter: Node, candidate: Node, period: &Period) -> usize {
     let is_free = |term| record.vote(voter, term).is_none();
     let is_refusal = |it: &&TraceEvent| {
