@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -31,12 +32,11 @@ func (n *node) watchCauses() {
 	}
 
 	n.Every(causeInterval, func() {
-		status, snapshot := n.raft.Status(), n.storedSnapshot()
-		index, _, _ := metadata(snapshot)
+		status, compacted := n.raft.Status(), ww.Must(n.storage.FirstIndex())-1
 		_, isMember := status.Progress[status.ID]
 		isUnlisted := false
 		for id, progress := range status.Progress {
-			isUnlisted = isUnlisted || progress.Match < index && !lists(snapshot, id)
+			isUnlisted = isUnlisted || progress.Match < compacted && !slices.Contains(n.listed, id)
 		}
 		sample("a removed leader keeps leading", status.RaftState == raft.StateLeader && !isMember && !stepsDown)
 		sample("a member needs a snapshot that does not list it", isUnlisted && !n.renewsSnapshots)

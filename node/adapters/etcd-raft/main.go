@@ -51,6 +51,8 @@ type node struct {
 	snapshotEntries uint64
 	snapshotting    bool
 	renewsSnapshots bool
+	// listed holds the members in the stored snapshot, which the library would copy at each request.
+	listed []uint64
 
 	// Whether a follower takes writes and reads, and whether some snapshots fail to be sent.
 	forwarding, followerReads, snapshotFailures bool

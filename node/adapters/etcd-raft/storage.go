@@ -92,6 +92,7 @@ func (n *node) appendInTwoSteps(record *raftpb.Message) {
 func (n *node) store(record *raftpb.Message) {
 	if snapshot := record.Snapshot; snapshot != nil {
 		index, term, members := metadata(snapshot)
+		n.listed = slices.Concat(members.Voters, members.Learners, members.VotersOutgoing)
 		if stored, err := n.storage.Term(index); err == nil && stored == term {
 			ww.Must(n.storage.CreateSnapshot(index, members, snapshot.Data))
 			ww.Check(n.storage.Compact(index))
@@ -144,12 +145,6 @@ func (n *node) takeSnapshotIfDue() {
 }
 
 func (n *node) snapshotLacksMember() bool {
-	return slices.ContainsFunc(slices.Concat(n.members.Voters, n.members.Learners), func(id uint64) bool {
-		return !lists(n.storedSnapshot(), id)
-	})
-}
-
-func lists(snapshot *raftpb.Snapshot, id uint64) bool {
-	_, _, members := metadata(snapshot)
-	return slices.Contains(slices.Concat(members.Voters, members.Learners, members.VotersOutgoing), id)
+	isUnlisted := func(id uint64) bool { return !slices.Contains(n.listed, id) }
+	return slices.ContainsFunc(n.members.Voters, isUnlisted) || slices.ContainsFunc(n.members.Learners, isUnlisted)
 }

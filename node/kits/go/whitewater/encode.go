@@ -1,9 +1,12 @@
 package whitewater
 
 import (
+	"bytes"
 	"encoding/json"
+	"iter"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -35,6 +38,8 @@ func appendJSON(out []byte, value any) []byte {
 		return strconv.AppendInt(out, int64(v), 10)
 	case uint64:
 		return strconv.AppendUint(out, v, 10)
+	case object:
+		return appendObject(out, v)
 	case Fields:
 		return appendMap(out, v)
 	case Reply:
@@ -59,18 +64,38 @@ func appendMap[V any](out []byte, members map[string]V) []byte {
 		return append(out, "null"...)
 	}
 
-	names := make([]string, 0, 16) // On the stack.
-	for name := range members {
-		names = append(names, name)
+	sorted := make(object, 0, 8) // On the stack.
+	for name, value := range members {
+		sorted = append(sorted, member{name, value})
 	}
-	slices.Sort(names)
+	slices.SortFunc(sorted, func(a, b member) int { return strings.Compare(a.name, b.name) })
+	return appendObject(out, sorted)
+}
 
+// object is a JSON object whose members are sorted by name. It is cheaper to fill than a map.
+type object []member
+
+type member struct {
+	name  string
+	value any
+}
+
+func (o object) with(name string, value any) object {
+	at, exists := slices.BinarySearchFunc(o, name, func(m member, name string) int { return strings.Compare(m.name, name) })
+	if exists {
+		o[at].value = value
+		return o
+	}
+	return slices.Insert(o, at, member{name, value})
+}
+
+func appendObject(out []byte, members object) []byte {
 	out = append(out, '{')
-	for at, name := range names {
+	for at, m := range members {
 		if at > 0 {
 			out = append(out, ',')
 		}
-		out = appendJSON(append(appendString(out, name), ':'), members[name])
+		out = appendJSON(append(appendString(out, m.name), ':'), m.value)
 	}
 	return append(out, '}')
 }
@@ -98,11 +123,53 @@ func appendString(out []byte, text string) []byte {
 }
 
 // isPlain reports whether json.Marshal escapes nothing in a text.
-func isPlain[T string | json.RawMessage](text T) bool {
+func isPlain[T string | ~[]byte](text T) bool {
 	for at := range len(text) {
 		if c := text[at]; c < ' ' || c > '~' || c == '"' || c == '\\' || c == '<' || c == '>' || c == '&' {
 			return false
 		}
 	}
 	return true
+}
+
+// items splits a valid JSON object into its names and values, or an array into "" and its elements.
+// json.Unmarshal takes six times as long for a step, which whitewater has validated already.
+func items(text []byte) iter.Seq2[[]byte, []byte] {
+	return func(yield func(name, value []byte) bool) {
+		var name []byte
+		for at, start, depth := 0, 0, 0; at < len(text); at++ {
+			c := text[at]
+			switch c {
+			case '"':
+				for at++; text[at] != '"'; at++ {
+					if text[at] == '\\' {
+						at++
+					}
+				}
+			case '{', '[':
+				if depth++; depth == 1 {
+					start = at + 1
+				}
+			case '}', ']':
+				depth--
+			}
+
+			isEnd := c == ',' && depth == 1 || depth == 0 && (c == '}' || c == ']')
+			if isEnd || c == ':' && depth == 1 {
+				part := bytes.TrimSpace(text[start:at])
+				if start = at + 1; !isEnd {
+					name = unquote(part)
+				} else if len(part) > 0 && !yield(name, part) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func unquote(text []byte) []byte {
+	if inner := text[1 : len(text)-1]; isPlain(inner) {
+		return inner
+	}
+	return []byte(Decode[string](text))
 }

@@ -50,7 +50,7 @@ func (j *Journal[T]) Append(record T) {
 	} else {
 		j.unsynced = append(j.unsynced, line...)
 	}
-	j.steps.effect(Fields{"write": Fields{"bytes": len(line)}})
+	j.steps.effect(object{{"write", object{{"bytes", len(line)}}}})
 }
 
 // Sync makes all records durable. If the node declares the feature "late-sync", it may only start
@@ -76,7 +76,7 @@ func (j *Journal[T]) Sync() {
 	} else {
 		complete()
 	}
-	j.steps.effect(Fields{"fsync": Fields{}})
+	j.steps.effect(object{{"fsync", object{}}})
 }
 
 // WhenSynced calls done once all earlier calls of Sync have completed, which may be immediately.

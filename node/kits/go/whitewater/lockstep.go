@@ -4,6 +4,8 @@ import (
 	"bufio"
 	"os"
 	"runtime"
+	"slices"
+	"strconv"
 	"syscall"
 	"time"
 )
@@ -15,14 +17,52 @@ const (
 )
 
 type step struct {
-	Number    uint64        `json:"step"`
-	Now       time.Duration `json:"now_ns"`
-	Deliver   []envelope    `json:"deliver"`
-	Synced    uint64        `json:"synced"`
-	HaltAfter *int          `json:"halt_after"`
+	Number    uint64
+	Now       time.Duration
+	Deliver   []envelope
+	Synced    uint64
+	HaltAfter *int
 	// With the feature "disk-errors", the errors of the step's writes and syncs.
-	WriteError syscall.Errno `json:"write_error"`
-	SyncError  syscall.Errno `json:"sync_error"`
+	WriteError, SyncError syscall.Errno
+}
+
+func parseStep(line []byte) (s step) {
+	number := func(text []byte) uint64 { return Must(strconv.ParseUint(string(text), 10, 64)) }
+	for name, value := range items(line) {
+		switch string(name) {
+		case "step":
+			s.Number = number(value)
+		case "now_ns":
+			s.Now = time.Duration(number(value))
+		case "deliver":
+			for _, message := range items(value) {
+				s.Deliver = append(s.Deliver, parseEnvelope(message))
+			}
+		case "synced":
+			s.Synced = number(value)
+		case "halt_after":
+			s.HaltAfter = new(int(number(value)))
+		case "write_error":
+			s.WriteError = syscall.Errno(number(value))
+		case "sync_error":
+			s.SyncError = syscall.Errno(number(value))
+		}
+	}
+	return s
+}
+
+func parseEnvelope(text []byte) (message envelope) {
+	for name, value := range items(text) {
+		switch string(name) {
+		case "src":
+			message.Src = string(unquote(value))
+		case "dest":
+			message.Dest = string(unquote(value))
+		case "body":
+			message.Body = slices.Clone(value)
+		}
+	}
+	return message
 }
 
 // stepper prints and counts the effects of the current step, and tracks late syncs.
@@ -49,7 +89,7 @@ func (n *Node) runLockstep() {
 	n.now = func() time.Duration { return s.step.Now }
 	n.send = func(message envelope) { s.effect(message) }
 	eachLine(in, func(line []byte) {
-		s.step, s.effects = Decode[step](line), 0
+		s.step, s.effects = parseStep(line), 0
 		s.haltIfDue()
 		n.tick(s)
 		for len(s.pending) > 0 && s.pending[0].sync <= s.step.Synced {
@@ -61,13 +101,18 @@ func (n *Node) runLockstep() {
 		for _, message := range s.step.Deliver {
 			n.deliver(message, s)
 		}
-		idle := Fields{"step": s.step.Number}
-		if deadline, exists := n.fireTimers(); exists {
-			idle["wake_ns"] = deadline
-		}
-		s.print(Fields{"idle": idle})
-		Check(s.out.Flush())
+		s.idle(n.fireTimers())
 	})
+}
+
+// idle ends the step.
+func (s *stepper) idle(deadline time.Duration, hasDeadline bool) {
+	line := strconv.AppendUint(append(s.out.AvailableBuffer(), `{"idle":{"step":`...), s.step.Number, 10)
+	if hasDeadline {
+		line = strconv.AppendInt(append(line, `,"wake_ns":`...), int64(deadline), 10)
+	}
+	Must(s.out.Write(append(line, "}}\n"...)))
+	Check(s.out.Flush())
 }
 
 // effect prints an effect that has just been performed. Outside lockstep mode, s is nil and
@@ -76,19 +121,15 @@ func (s *stepper) effect(effect any) {
 	if s == nil {
 		return
 	}
-	s.print(effect)
+	Must(s.out.Write(append(appendJSON(s.out.AvailableBuffer(), effect), '\n')))
 	s.effects++
 	s.haltIfDue()
-}
-
-func (s *stepper) print(line any) {
-	Must(s.out.Write(append(appendJSON(s.out.AvailableBuffer(), line), '\n')))
 }
 
 // failIf reports an injected disk error, and ends the process as a real one would.
 func (s *stepper) failIf(operation string, errno syscall.Errno) {
 	if errno != 0 {
-		s.effect(Fields{"disk_error": Fields{}})
+		s.effect(object{{"disk_error", object{}}})
 		Check(s.out.Flush())
 		Check(os.NewSyscallError(operation, errno))
 	}

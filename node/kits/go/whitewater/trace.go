@@ -3,7 +3,6 @@ package whitewater
 import (
 	"fmt"
 	"hash/fnv"
-	"maps"
 	"os"
 	"sync"
 	"time"
@@ -18,7 +17,7 @@ type Trace struct {
 	launch *Launch
 	file   *os.File // Nil in lockstep, where events are effects.
 	seq    uint64
-	line   Fields // Reused by each event.
+	line   object // Reused by each event.
 }
 
 // OpenTrace returns this incarnation's trace, or nil if tracing is disabled. Call it once.
@@ -26,7 +25,7 @@ func OpenTrace(launch *Launch) *Trace {
 	if launch.Trace == nil {
 		return nil
 	}
-	t := &Trace{launch: launch, line: Fields{}}
+	t := &Trace{launch: launch}
 	if launch.steps == nil {
 		t.file = Must(os.OpenFile(*launch.Trace, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644))
 	}
@@ -42,19 +41,19 @@ func (t *Trace) Event(term uint64, event string, fields Fields) {
 	t.mutex.Lock()
 	defer t.mutex.Unlock()
 
-	line := t.line
-	clear(line)
-	line["v"], line["node"], line["inc"] = 1, t.launch.ID, t.launch.Incarnation
-	line["seq"], line["term"], line["ev"] = t.seq, term, event
-	maps.Copy(line, fields)
+	t.line = append(t.line[:0], object{
+		{"ev", event}, {"inc", t.launch.Incarnation}, {"node", t.launch.ID}, {"seq", t.seq}, {"term", term}, {"v", 1},
+	}...)
+	for name, value := range fields {
+		t.line = t.line.with(name, value)
+	}
 	t.seq++
 	if steps := t.launch.steps; steps != nil {
-		line["t_ns"] = steps.step.Now
-		steps.effect(Fields{"trace": line})
+		t.line = t.line.with("t_ns", steps.step.Now)
+		steps.effect(object{{"trace", t.line}})
 		return
 	}
-	line["t_ns"] = time.Now().UnixNano() - t.launch.EpochNs
-	Must(t.file.Write(encodeLine(line)))
+	Must(t.file.Write(encodeLine(t.line.with("t_ns", time.Now().UnixNano()-t.launch.EpochNs))))
 }
 
 // Start traces the recovered state of a node without snapshots or membership changes. It must be
