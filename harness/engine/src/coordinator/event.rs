@@ -295,7 +295,7 @@ pub enum Action {
     Fault(FaultEvent),
     /// Flush all records to the operating system.
     Flush,
-    /// Write to the manifest, immediately.
+    /// Write to the manifest, at the latest with the next flush.
     Note(Note),
     /// The run is over.
     Finish(Ending),

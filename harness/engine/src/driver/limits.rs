@@ -12,7 +12,7 @@ pub const EVENTS_AT_ONCE: usize = 64;
 pub const MESSAGES_MAX: usize = 16_384;
 
 /// The recorder sleeps this long after draining its queue, so that messages are batched.
-pub const MESSAGES_GATHER: Duration = Duration::from_millis(2);
+pub const MESSAGES_GATHER: Duration = Duration::from_millis(25);
 
 /// Capacity of a stdio node's input queue, which fills while the node is paused.
 pub const NODE_LINES_MAX: usize = 65_536;

@@ -65,10 +65,34 @@ impl Part {
     }
 }
 
+/// BLAKE3 hashes 16 chunks of 1 KiB in parallel, but only if it gets them in one update.
+const BATCH_BYTES: usize = 16 << 10;
+
+/// A hasher that batches short updates.
+#[derive(Clone, Debug, Default)]
+struct Batched {
+    hasher: blake3::Hasher,
+    pending: Vec<u8>,
+}
+
+impl Batched {
+    fn update(&mut self, bytes: &[u8]) {
+        self.pending.extend_from_slice(bytes);
+        let whole = self.pending.len() / BATCH_BYTES * BATCH_BYTES;
+        if whole > 0 {
+            self.hasher.update(self.pending.drain(..whole).as_slice());
+        }
+    }
+
+    fn finalize(&self) -> blake3::Hash {
+        self.hasher.clone().update(&self.pending).finalize()
+    }
+}
+
 /// Hashes a run as it is recorded.
 #[derive(Clone, Debug, Default)]
 pub struct Digest {
-    parts: [blake3::Hasher; 5],
+    parts: [Batched; 5],
     has_events: bool,
 }
 
@@ -193,6 +217,16 @@ mod tests {
         };
         assert_eq!(asserted(true, "/a/x.py"), asserted(true, "/b/x.py"));
         assert_ne!(asserted(true, "/a/x.py"), asserted(false, "/a/x.py"));
+    }
+
+    #[test]
+    fn batching_does_not_change_a_hash() {
+        let (mut batched, mut plain) = (Batched::default(), blake3::Hasher::new());
+        for length in [0, 8, BATCH_BYTES - 8, 1, 3 * BATCH_BYTES, 700] {
+            let bytes = Vec::from_iter((0..length).map(|it| (it % 251) as u8));
+            batched.update(&bytes);
+            assert_eq!(batched.finalize(), plain.update(&bytes).finalize());
+        }
     }
 
     #[test]

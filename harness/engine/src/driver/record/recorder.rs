@@ -231,6 +231,17 @@ impl Recorder {
     /// # Errors
     /// The manifest cannot be written; the old one is then still in place.
     pub fn note(&mut self, time: Nanos, note: Note) -> Result<(), Error> {
+        // Every run has these notes. They excuse nothing, so a killed run may lack them.
+        let can_wait = matches!(
+            note,
+            Note::WorkloadBegan
+                | Note::Healed
+                | Note::Recovery(_)
+                | Note::Service(_)
+                | Note::Silences(_)
+                | Note::Replicas(_)
+        );
+
         let manifest = &mut self.manifest;
         match note {
             Note::WorkloadBegan => manifest.times.ready = Some(time),
@@ -324,7 +335,8 @@ impl Recorder {
             }
         }
 
-        self.write_manifest()
+        self.manifest_is_old = true;
+        if can_wait { Ok(()) } else { self.write_manifest() }
     }
 
     /// Records that a request or a health check was given up.
@@ -548,7 +560,8 @@ impl Recorder {
     }
 
     fn finish_messages(&mut self) -> Result<(), Error> {
-        match self.messages.take().map(JoinHandle::join) {
+        let writer = self.messages.take().inspect(|it| it.thread().unpark());
+        match writer.map(JoinHandle::join) {
             Some(Ok(result)) => result,
             Some(Err(_)) => {
                 let source = std::io::Error::other("the writer thread panicked");
@@ -577,7 +590,8 @@ fn write_messages(
             Err(TryRecvError::Empty) => {
                 // Sleep to batch the records: waking this thread for each one would dominate the
                 // senders' cost of logging.
-                std::thread::sleep(limits::MESSAGES_GATHER);
+                let until_flush = limits::FLUSH.saturating_sub(flushed.elapsed());
+                std::thread::park_timeout(limits::MESSAGES_GATHER.min(until_flush));
                 None
             }
         };

@@ -1,4 +1,4 @@
-//! CPU affinity for runs in virtual time.
+//! CPU affinity and scheduling policy for runs in virtual time.
 //!
 //! The harness and the nodes wake each other thousands of times a second. A context switch on one
 //! CPU takes microseconds; waking an idle CPU can take twenty times as long, especially in a VM,
@@ -6,6 +6,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
+use nix::libc::{self, SCHED_BATCH, SCHED_OTHER, c_int};
 use nix::sched::{CpuSet, sched_getaffinity, sched_getcpu, sched_setaffinity};
 use nix::unistd::Pid;
 
@@ -53,9 +54,51 @@ impl Drop for CpuPin {
     }
 }
 
+/// Runs the calling thread and its future children under `SCHED_BATCH`, in which a woken thread
+/// does not preempt the running one; see sched(7). The driver then sends all concurrent steps before
+/// the first runs, and reads their answers together. Must be dropped on the same thread.
+#[derive(Debug)]
+pub struct BatchPolicy(());
+
+impl BatchPolicy {
+    /// `None` if the user has chosen a policy, or the kernel refuses, which only costs speed.
+    pub fn take() -> Option<BatchPolicy> {
+        (policy() == SCHED_OTHER && set_policy(SCHED_BATCH)).then(|| BatchPolicy(()))
+    }
+}
+
+impl Drop for BatchPolicy {
+    fn drop(&mut self) {
+        set_policy(SCHED_OTHER);
+    }
+}
+
+// The raw syscalls, because musl's wrappers always fail with ENOSYS.
+fn policy() -> c_int {
+    // SAFETY: the call takes no pointer.
+    unsafe { libc::syscall(libc::SYS_sched_getscheduler, THIS_THREAD.as_raw()) as c_int }
+}
+
+fn set_policy(policy: c_int) -> bool {
+    let (thread, priority): (_, c_int) = (THIS_THREAD.as_raw(), 0);
+    // SAFETY: the kernel's `struct sched_param` is one `int`, which outlives the call.
+    unsafe { libc::syscall(libc::SYS_sched_setscheduler, thread, policy, &raw const priority) == 0 }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_batch_policy_is_undone_and_replaces_only_the_default() {
+        let before = policy();
+        let batch = BatchPolicy::take();
+        assert_eq!(batch.is_some(), before == SCHED_OTHER);
+        assert_eq!(policy(), if batch.is_some() { SCHED_BATCH } else { before });
+        assert!(BatchPolicy::take().is_none());
+        drop(batch);
+        assert_eq!(policy(), before);
+    }
 
     fn allowed() -> usize {
         let set = sched_getaffinity(THIS_THREAD).unwrap();

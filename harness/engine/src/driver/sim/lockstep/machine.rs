@@ -27,7 +27,7 @@ use crate::driver::drive_error::DriveError;
 use crate::driver::services::{self, Services};
 use crate::driver::sim::event_loop::Driver;
 use crate::driver::sim::limits::LATENCY;
-use crate::driver::sim::processor::CpuPin;
+use crate::driver::sim::processor::{BatchPolicy, CpuPin};
 use crate::driver::sim::state::{Driven, LockstepSetup, Sim};
 use crate::driver::tries::Tries;
 use crate::driver::twins::Twins;
@@ -114,7 +114,7 @@ impl Lockstep {
     ) -> Result<Driven, DriveError> {
         // Spawn the recorder thread before pinning, so that it does not inherit the affinity.
         let messages = setup.recorder.start_messages()?;
-        let _cpu_pin = CpuPin::take();
+        let (_cpu_pin, _policy) = (CpuPin::take(), BatchPolicy::take());
         let (guardian, guardian_events) = Guardian::spawn(Options::default()).await?;
         tokio::task::block_in_place(|| {
             let mut this = Lockstep::new(setup, messages, guardian, guardian_events)?;

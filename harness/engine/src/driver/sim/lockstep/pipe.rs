@@ -128,7 +128,7 @@ impl Pipe {
     /// The range in [`Pipe::bytes`] of the next complete line, without its newline.
     pub(super) fn next_line(&mut self) -> Option<Range<usize>> {
         let from = self.scanned.max(self.taken);
-        match self.incoming[from..].iter().position(|&byte| byte == b'\n') {
+        match memchr::memchr(b'\n', &self.incoming[from..]) {
             Some(at) => {
                 let line = self.taken..from + at;
                 self.taken = from + at + 1;
