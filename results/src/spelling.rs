@@ -34,7 +34,10 @@ pub fn refuse_typo<'a>(
     known: impl IntoIterator<Item = &'a str>,
 ) -> Result<(), String> {
     let known = Vec::from_iter(known);
-    match known.iter().find(|it| is_typo(name, it)).filter(|_| !known.contains(&name)) {
+    if known.contains(&name) {
+        return Ok(());
+    }
+    match known.iter().find(|it| is_typo(name, it)) {
         Some(meant) => Err(format!("no {what} called `{name}`: did you mean `{meant}`?")),
         None => Ok(()),
     }

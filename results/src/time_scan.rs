@@ -100,8 +100,12 @@ fn bisect(path: &Path, from: u64, time: &impl Fn(u64, &[u8]) -> Option<u64>) -> 
 
 /// The integer after the first `"field":` in a line. Our formats put the time before any user data.
 pub(crate) fn time_of(line: &[u8], field: &str) -> Option<u64> {
-    let name = memchr::memmem::find(line, format!("\"{field}\":").as_bytes())?;
-    let number = line[name + field.len() + 3..].trim_ascii_start();
+    let is_name = |colon: &usize| {
+        let name =
+            line[..*colon].strip_suffix(b"\"").and_then(|it| it.strip_suffix(field.as_bytes()));
+        name.is_some_and(|before| before.ends_with(b"\""))
+    };
+    let number = line[memchr::memchr_iter(b':', line).find(is_name)? + 1..].trim_ascii_start();
     let digits = number.iter().take_while(|byte| byte.is_ascii_digit()).count();
     std::str::from_utf8(&number[..digits]).ok()?.parse().ok()
 }

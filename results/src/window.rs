@@ -20,17 +20,26 @@ pub fn traces_between(run: &RunDir, times: &RangeInclusive<u64>) -> Vec<Json> {
 }
 
 pub(crate) fn traces(run: &RunDir, clock: &RunTimes, times: &RangeInclusive<u64>) -> Vec<Json> {
-    let event = |node: &NodeId, (time, line): (u64, Vec<u8>)| {
-        let mut event: Json = serde_json::from_slice(&line).ok()?;
+    read_traces(run, clock, times, |node, time, line| {
+        let mut event: Json = serde_json::from_slice(line).ok()?;
         event.as_object_mut()?.insert("t_ns".to_owned(), time.into());
         // A twin's trace events carry the id of its original.
         event["node"] = node.as_str().into();
         Some(event)
-    };
+    })
+}
+
+/// Parses the lines of the traces with `event`, which also gets their node and their run time.
+pub(crate) fn read_traces<T>(
+    run: &RunDir,
+    clock: &RunTimes,
+    times: &RangeInclusive<u64>,
+    event: impl Fn(&NodeId, u64, &[u8]) -> Option<T>,
+) -> Vec<T> {
     let mut events = Vec::new();
     for (node, incarnation) in traced(run) {
         let lines = clock.trace(run, &node, incarnation, times.clone());
-        events.extend(lines.filter_map(|line| event(&node, line)));
+        events.extend(lines.filter_map(|(time, line)| event(&node, time, &line)));
     }
     events
 }

@@ -2,10 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use protocol::NodeId;
+use serde::Deserialize;
 use serde_json::Value as Json;
+use serde_json::value::RawValue;
 
 use super::Step;
-use crate::entry_ops::{number, text};
 use crate::marks::RunTimes;
 use crate::observers::Observed;
 use crate::{RunDir, RunManifest, window};
@@ -16,6 +18,31 @@ const LAG_NS: u64 = 500_000_000;
 /// The steps of each kind, in time order.
 type Kinds = BTreeMap<&'static str, Vec<Step>>;
 
+/// The fields of a trace event that matter here. A whole event takes three times as long to parse.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Fields {
+    ev: String,
+    op: Json,
+    term: Json,
+    idx: Json,
+    from_idx: Json,
+    ents: Option<Box<RawValue>>,
+}
+
+impl Fields {
+    fn last_entry(&self) -> Option<u64> {
+        let entries: Vec<Vec<&RawValue>> = serde_json::from_str(self.ents.as_ref()?.get()).ok()?;
+        entries.last()?.first()?.get().parse().ok()
+    }
+}
+
+struct Event {
+    node: NodeId,
+    time: u64,
+    fields: Fields,
+}
+
 /// The latest `most` steps of each kind that the traces of all groups show up to a time.
 pub fn own_steps(run: &RunDir, until: u64, most: usize) -> Vec<Step> {
     let observed = RunManifest::read(&run.manifest()).and_then(|it| Observed::read(run, &it));
@@ -24,8 +51,11 @@ pub fn own_steps(run: &RunDir, until: u64, most: usize) -> Vec<Step> {
 
     let (clock, mut kinds) = (RunTimes::read(run), Kinds::new());
     for (traces, suffix) in [(run.clone(), String::new())].into_iter().chain(groups) {
-        let mut events = window::traces(&traces, &clock, &(0..=until));
-        events.sort_by_cached_key(|it| number(it, "t_ns"));
+        let event = |node: &NodeId, time, line: &[u8]| {
+            Some(Event { node: node.clone(), time, fields: serde_json::from_slice(line).ok()? })
+        };
+        let mut events = window::read_traces(&traces, &clock, &(0..=until), event);
+        events.sort_by_cached_key(|it| it.time);
         add_group(&events, &suffix, &mut kinds);
     }
 
@@ -38,25 +68,25 @@ pub fn own_steps(run: &RunDir, until: u64, most: usize) -> Vec<Step> {
     steps
 }
 
-fn add_group(events: &[Json], suffix: &str, kinds: &mut Kinds) {
+fn add_group(events: &[Event], suffix: &str, kinds: &mut Kinds) {
     let (mut leaders, mut progress) = (BTreeSet::new(), Progress::default());
     for event in events {
-        let (node, time) = (text(event, "node"), number(event, "t_ns"));
+        let (node, time, fields) = (event.node.as_str(), event.time, &event.fields);
         let mut add = |kind: &'static str, detail: String| {
             let step = Step::new(time, node, format!("{node} {kind}{detail}{suffix}"));
             kinds.entry(kind).or_default().push(step);
         };
-        let index = |label: &str, field: &str| {
-            event[field].as_u64().map_or_default(|it| format!(" {label} index {it}"))
+        let index = |label: &str, field: &Json| {
+            field.as_u64().map_or_default(|it| format!(" {label} index {it}"))
         };
 
-        match (text(event, "ev"), text(event, "op")) {
-            ("leader", _) if leaders.insert((node, number(event, "term"))) => {
+        match (fields.ev.as_str(), fields.op.as_str().unwrap_or_default()) {
+            ("leader", _) if leaders.insert((node, fields.term.as_u64())) => {
                 add("becomes the leader", String::new());
             }
-            ("snap", "take") => add("takes a snapshot", index("up to", "idx")),
-            ("snap", "install") => add("installs a snapshot", index("up to", "idx")),
-            ("trunc", _) => add("truncates its log", index("from", "from_idx")),
+            ("snap", "take") => add("takes a snapshot", index("up to", &fields.idx)),
+            ("snap", "install") => add("installs a snapshot", index("up to", &fields.idx)),
+            ("trunc", _) => add("truncates its log", index("from", &fields.from_idx)),
             _ => {}
         }
         if let Some(from) = progress.catches_up(event) {
@@ -80,15 +110,15 @@ struct Progress<'a> {
 
 impl<'a> Progress<'a> {
     /// If this event ends a node's long lag, returns the index at which the lag began.
-    fn catches_up(&mut self, event: &'a Json) -> Option<u64> {
-        let (kind, time) = (text(event, "ev"), number(event, "t_ns"));
+    fn catches_up(&mut self, event: &'a Event) -> Option<u64> {
+        let (kind, time) = (event.fields.ev.as_str(), event.time);
         let index = match kind {
-            "append" => event["ents"].as_array()?.last()?[0].as_u64()?,
-            "ack" | "commit" | "snap" => event["idx"].as_u64()?,
+            "append" => event.fields.last_entry()?,
+            "ack" | "commit" | "snap" => event.fields.idx.as_u64()?,
             _ => return None,
         };
 
-        let node = self.nodes.entry(text(event, "node")).or_default();
+        let node = self.nodes.entry(event.node.as_str()).or_default();
         node.last_index = node.last_index.max(index);
         let ended = node.behind.take_if(|_| index >= self.committed);
 

@@ -348,7 +348,7 @@ fn broken(
     system: &System,
     describe: Option<&Describe>,
 ) -> Option<Assumption> {
-    let trusts_clocks = Options::of(system, describe).trust_clocks(&scenario.options);
+    let trusts_clocks = || Options::of(system, describe).trust_clocks(&scenario.options);
     kind.assumes.filter(|assumption| match assumption {
         Assumption::Durable => !system.model.durable,
         Assumption::LossyPeers => !system.is_lossy(scenario.mode),
@@ -359,7 +359,7 @@ fn broken(
         Assumption::RetrySafe => !system.model.retry_safe,
         Assumption::ClockBound => match system.model.clock_bound {
             Some(_) => !is_bounded,
-            None => trusts_clocks,
+            None => trusts_clocks(),
         },
         Assumption::NoticesDamage => !system.model.notices_damage,
         // Only a protocol without quorums needs synchrony to be safe.

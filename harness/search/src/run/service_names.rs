@@ -42,9 +42,7 @@ pub(super) fn resolve(mut scenario: Settings, system: &System) -> Result<Setting
     };
 
     let links = |name: &Json| {
-        let Some(Link { from, to }) =
-            name.as_str().and_then(Link::parse).filter(|_| !system.roles.0.is_empty())
-        else {
+        let Some(Link { from, to }) = name.as_str().and_then(Link::parse) else {
             return vec![name.clone()];
         };
         let pairs = all(&from)
@@ -59,7 +57,9 @@ pub(super) fn resolve(mut scenario: Settings, system: &System) -> Result<Setting
     for fault in &mut scenario.fault {
         fault.targets = fault.targets.iter().flat_map(all).collect();
         fault.when.iter_mut().try_for_each(in_trigger)?;
-        if let Some(Json::Array(names)) = fault.params.get_mut("links") {
+        if let Some(Json::Array(names)) = fault.params.get_mut("links")
+            && !system.roles.0.is_empty()
+        {
             *names = names.iter().flat_map(links).collect();
         }
     }

@@ -628,7 +628,10 @@ impl Store {
                 let _ = verdict.write(&run.verdict());
             }
             let _ = page::keep(&run, &verdict);
-            let _ = issue::keep(&run, &verdict);
+            // A known failure has been reported already.
+            if !folder.starts_with("known") {
+                let _ = issue::keep(&run, &verdict);
+            }
             self.kept_bytes += size_of(&target).saturating_sub(bytes);
 
             let scope = if folder.starts_with("failures") { self.pack } else { pack::Scope::None };

@@ -32,6 +32,8 @@ pub(super) fn faults(
     outside: &mut Vec<String>,
 ) -> Result<Vec<(ScriptedFault, &'static FaultKind)>, UsageError> {
     let nodes = quota.nodes(scenario, system);
+    let test_hosts = system.test_hosts(&nodes);
+    let hosts = [&nodes[..], &test_hosts].concat();
     let mut ids = std::collections::BTreeSet::new();
     let mut list = Vec::new();
 
@@ -62,11 +64,9 @@ pub(super) fn faults(
         }
         nemesis::params::check(kind, script).map_err(wrong)?;
 
-        let test_hosts = system.test_hosts(&nodes);
         if !kind.reaches_test_hosts() && script.targets.iter().any(|it| test_hosts.contains(it)) {
             return Err(wrong("a test service gets only partitions and delays".into()));
         }
-        let hosts = [&nodes[..], &test_hosts].concat();
         let targets = script.targets.iter().filter(|it| !OF_EVENT.contains(&it.as_str()));
         let roles = [&script.roles.leader, &script.roles.node].into_iter().flatten();
         targets.chain(roles).try_for_each(|it| check_node(it, &hosts)).map_err(wrong)?;
@@ -111,6 +111,9 @@ pub(super) fn faults(
 }
 
 fn check_node(id: &NodeId, nodes: &[NodeId]) -> Result<(), String> {
+    if nodes.contains(id) {
+        return Ok(());
+    }
     let source = format!("the {} nodes from {}", nodes.len(), nodes[0]);
     spelling::require("node", id.as_str(), nodes.iter().map(NodeId::as_str), &source)
 }
@@ -176,18 +179,17 @@ pub fn operations(
     scenario: &Settings,
     has_own: bool,
 ) -> Result<Vec<(ScriptedOp, Operation)>, UsageError> {
+    let known = Vec::from_iter(CheckerChoice::operations());
     scenario
         .op
         .iter()
         .map(|script| {
             let own = || has_own.then(|| interned(&script.f)).flatten();
-            let f = CheckerChoice::operations().find(|f| *f == script.f).or_else(own).ok_or_else(
-                || {
-                    let known = CheckerChoice::operations();
-                    let hint = spelling::hint(&script.f, known, "docs/reference/models.md");
+            let f =
+                known.iter().copied().find(|f| *f == script.f).or_else(own).ok_or_else(|| {
+                    let hint = spelling::hint(&script.f, known.clone(), "docs/reference/models.md");
                     UsageError(format!("no operation `{}`: {hint}", script.f))
-                },
-            )?;
+                })?;
             let operation = Operation { f, key: script.key.clone(), value: script.value.clone() };
             Ok((script.clone(), operation))
         })
