@@ -59,6 +59,7 @@ pub(crate) fn of_stuck<Op>(
             cut.line
         ),
         forgotten: false,
+        failed_write: None,
         method: Method::Search,
         stats: Stats { operations: 0, keys: 0, methods: BTreeMap::new() },
     }
@@ -154,6 +155,7 @@ pub(crate) fn of_queue_part(
              removed from any linearization of the whole history"
         ),
         forgotten: false,
+        failed_write: None,
         method: Method::Search,
         stats: Stats { operations: 0, keys: 0, methods: BTreeMap::new() },
     }
@@ -207,6 +209,7 @@ pub(crate) fn of_evidence(
     let text = |value: u32| describe(register.value_text(value));
     let left_by = |call: u32| text(number_left_by(call));
 
+    let mut failed_write = None;
     let why = match evidence.anomaly {
         Anomaly::NeverWritten => {
             let initial = describe(register.value_text(register.initial_number()));
@@ -217,15 +220,16 @@ pub(crate) fn of_evidence(
             };
             let seen = register.value(evidence.values[0]);
             let is_failed = |operation: &Operation| matches!(operation.outcome, Outcome::Failed(_));
-            let refused = operations
-                .iter()
+            let key = chosen.first().map(|it| &it.key);
+            let operations = || operations.iter().filter(|it| Some(&it.key) == key);
+            let refused = operations()
                 .find(|operation| is_failed(operation) && seen.is_some() && put(operation) == seen);
-            let alike =
-                operations.iter().filter(|operation| !is_failed(operation)).find(|operation| {
-                    let both = put(operation).zip(seen.as_ref());
-                    both.is_some_and(|(put, seen)| put.differs_only_in_type(seen))
-                });
+            let alike = operations().filter(|operation| !is_failed(operation)).find(|operation| {
+                let both = put(operation).zip(seen.as_ref());
+                both.is_some_and(|(put, seen)| put.differs_only_in_type(seen))
+            });
 
+            failed_write = refused;
             match (refused, alike) {
                 (Some(refused), _) => format!(
                     "the value {value} was observed but never written: {} was reported as a \
@@ -331,7 +335,10 @@ pub(crate) fn of_evidence(
     let implies = "every value is written at most once, and these include all writes of their \
         values; a linearization of the whole history would remain valid without the other values, \
         reads and failed cas";
-    violation(chosen, why, implies, Method::UniqueValues)
+    Violation {
+        failed_write: failed_write.cloned(),
+        ..violation(chosen, why, implies, Method::UniqueValues)
+    }
 }
 
 /// Longer chains of cas operations are counted, not listed.
@@ -386,6 +393,7 @@ fn violation(operations: Vec<Operation>, why: String, implies: &str, method: Met
         why,
         implies: implies.to_owned(),
         forgotten: false,
+        failed_write: None,
         method,
         stats: Stats { operations: 0, keys: 0, methods: BTreeMap::new() },
     }

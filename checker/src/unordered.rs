@@ -318,6 +318,7 @@ fn violation(operations: Vec<Operation>, cut: Point, why: String, implies: &str)
         why,
         implies: implies.to_owned(),
         forgotten: false,
+        failed_write: None,
         method: Method::UniqueValues,
         stats: Stats { operations: 0, keys: 0, methods: BTreeMap::new() },
     }

@@ -97,6 +97,8 @@ pub struct Violation {
     /// counterexample. The violation is still certain; [`crate::check()`] on the key's history up
     /// to the cut gives a self-contained counterexample.
     pub forgotten: bool,
+    /// The write of a value that was observed although that write failed. The proof does not need it.
+    pub failed_write: Option<Operation>,
     /// How it was found.
     pub method: Method,
     /// How much had been checked when it was found.

@@ -76,8 +76,8 @@ func (o *Outputs) Event(node, ev string, fields Fields) {
 }
 
 // Message reports that a message ends in the current send record.
-func (o *Outputs) Message(kind string, bytes int) {
-	*o = append(*o, Fields{"type": "message", "kind": kind, "bytes": bytes})
+func (o *Outputs) Message(kind string, bytes int, fields Fields) {
+	*o = append(*o, Fields{"type": "message", "kind": kind, "bytes": bytes, "fields": fields})
 }
 
 // Handler decodes one record. Its outputs must not depend on map iteration order.

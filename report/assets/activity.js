@@ -74,9 +74,13 @@ function nodeBars({ name, leads, outages }) {
  * @param {Frame} frame @param {string} id @param {string} name @param {Bar[]} bars in view @param {Badge[]} badges @returns {Lane}
  */
 function barLane(frame, id, name, bars, badges) {
+  const placed = placeBadges(frame, badges);
   const draw = (/** @type {number} */ top) => {
     const track = new Track();
-    drawBadges(frame, badges, top, track);
+    for (const { number, left, right } of placed) {
+      track.take({ left, right });
+      frame.labels.add(String(number), "step", { left, right, top: top + 1, height: BADGE });
+    }
 
     const drawn = bars.map((bar) => ({ bar, box: frame.bar(bar.kind, bar, top + 1, LANE - 2) }));
     const unlabelled = [];
@@ -96,6 +100,12 @@ function barLane(frame, id, name, bars, badges) {
   };
 
   const hit = (/** @type {number} */ x) => {
+    const badge = placed.find(({ left, right }) => left <= x && x <= right);
+    if (badge) {
+      const sentence = document.querySelectorAll(".finding:not([hidden]) .outline li")[badge.number - 1]?.textContent;
+      return { lane: id, from: badge.time, to: badge.time, title: sentence ?? "", facts: [] };
+    }
+
     const within = (/** @type {number} */ slack) => bars.filter((bar) => frame.x(bar.from) - slack <= x && x <= frame.x(bar.to) + slack).pop();
     const bar = within(0) ?? within(HIT_SLACK);
     return bar ? { lane: id, from: bar.from, to: bar.to, ...bar.select() } : null;
@@ -105,17 +115,12 @@ function barLane(frame, id, name, bars, badges) {
 
 /**
  * Numbers that would overlap are moved apart, in their order.
- * @param {Frame} frame @param {Badge[]} badges @param {number} top @param {Track} track
+ * @param {Frame} frame @param {Badge[]} badges @returns {(Badge & Extent)[]}
  */
-function drawBadges(frame, badges, top, track) {
+function placeBadges(frame, badges) {
   const shown = badges.filter(({ time }) => frame.shows({ from: time, to: time })).sort((a, b) => a.time - b.time);
   const lefts = shown.map(({ time }) => clamp(Math.round(frame.x(time) - BADGE / 2), frame.left, frame.width - BADGE_PITCH));
   for (let at = 1; at < lefts.length; at += 1) lefts[at] = Math.max(lefts[at], lefts[at - 1] + BADGE_PITCH);
   for (let at = lefts.length - 1; at >= 0; at -= 1) lefts[at] = Math.min(lefts[at], (lefts[at + 1] ?? frame.width) - BADGE_PITCH);
-
-  shown.forEach(({ number }, at) => {
-    const box = { left: lefts[at], right: lefts[at] + BADGE, top: top + 1, height: BADGE };
-    track.take(box);
-    frame.labels.add(String(number), "step", box);
-  });
+  return shown.map((badge, at) => ({ ...badge, left: lefts[at], right: lefts[at] + BADGE }));
 }

@@ -132,6 +132,19 @@ const drawHeat = (frame, operations, window, y) => {
   return total === 0 ? null : quantile;
 };
 
+/** The parts of a window in which operations began. @param {Frame} frame @param {Operations} operations @param {Interval} window */
+function busyParts(frame, operations, window) {
+  const { left, right } = frame.extent(window);
+  /** @type {Extent[]} */
+  const parts = [];
+  for (let x = left; x < right - 1; x += WINDOW_PIXELS) {
+    const from = x === left ? Math.max(window.from, frame.from) : frame.timeAt(x);
+    const to = x + WINDOW_PIXELS >= right - 1 ? Math.min(window.to, frame.to) : frame.timeAt(x + WINDOW_PIXELS);
+    if (operations.begunBefore(to) > operations.begunBefore(from)) parts.push({ left: x, right: Math.min(x + WINDOW_PIXELS, right - 1) });
+  }
+  return parts;
+}
+
 /** @param {Frame} frame @param {Operations} operations @returns {Lane} */
 function rateLane(frame, operations) {
   const draw = (/** @type {number} */ top) => {
@@ -150,9 +163,11 @@ function rateLane(frame, operations) {
     const bottom = top + LANE + PLOT_MARGIN + RATE_HEIGHT;
     for (const level of multiples(step, 0, ceiling)) drawLevel(frame, countText(level), bottom - (RATE_HEIGHT * level) / ceiling);
     windows.forEach((window, at) => {
-      const [{ left, right }, height] = [frame.extent(window), Math.round((RATE_HEIGHT * rates[at]) / ceiling)];
-      frame.fill("ok-fill", { left, right: right - 1, top: bottom - height, height });
-      if (rates[at] > 0) frame.fill("ok-edge", { left, right: right - 1, top: bottom - height, height: 2 });
+      const height = Math.round((RATE_HEIGHT * rates[at]) / ceiling);
+      for (const { left, right } of busyParts(frame, operations, window)) {
+        frame.fill("ok-fill", { left, right, top: bottom - height, height });
+        frame.fill("ok-edge", { left, right, top: bottom - height, height: 2 });
+      }
     });
     const mean = rates.reduce((sum, rate) => sum + rate, 0) / Math.max(1, rates.length);
     addCaption(frame, `mean ${countText(mean)}, peak ${countText(peak)} op/s (${durationText(measured)} windows)`, frame.left, top);

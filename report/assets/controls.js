@@ -14,6 +14,7 @@ const [WHEEL_ZOOM, KEY_PAN, BUTTON_PAN] = [1.25, 0.1, 0.5];
 function addControls(timeline) {
   const hasFinding = timeline.data.findings.length > 0;
   const buttons = element("div", "", { class: "controls" });
+  if (timeline.data.clients.some((label) => label.startsWith("process"))) buttons.append(processField(timeline));
   if (hasFinding) buttons.append(actionButton("Finding", () => timeline.selectFinding()));
   buttons.append(
     actionButton("All", () => timeline.showAll()),
@@ -44,7 +45,7 @@ function addControls(timeline) {
     // On many keyboards, `+` is `=` with Shift.
     const pressed = event.key === "=" ? "+" : event.key;
     const act = bindings.flatMap(({ keys }) => keys).find(([, key]) => key === pressed)?.[2];
-    if (!act || event.ctrlKey || event.metaKey || event.altKey) return;
+    if (!act || event.ctrlKey || event.metaKey || event.altKey || event.target instanceof HTMLInputElement) return;
     act();
     event.preventDefault();
   });
@@ -52,6 +53,18 @@ function addControls(timeline) {
   addPointer(timeline);
   addWheel(timeline);
   return { buttons, help };
+}
+
+/** Finds a process by its number, because a row names only its first one. @param {Timeline} timeline */
+function processField(timeline) {
+  const field = /** @type {HTMLInputElement} */ (element("input", "", { type: "number", placeholder: "process", "aria-label": "Find a process" }));
+  field.addEventListener("input", () => field.setCustomValidity(""));
+  field.addEventListener("keydown", ({ key }) => {
+    if (key !== "Enter") return;
+    field.setCustomValidity(timeline.selectProcess(field.valueAsNumber) ? "" : "There is no such process.");
+    field.reportValidity();
+  });
+  return field;
 }
 
 /** @param {Timeline} timeline */

@@ -12,8 +12,8 @@
  * @typedef {{anchor: string, found: number | null, steps: Step[], cited: number[], marked: number | null}} Finding
  * @typedef {{count: number, texts: number, cells: number, hasTimes: boolean, unit: number, span: [number, number], history: [number, number],
  *   names: string[], keys: string[], clients: string[], nodeNames: string[], activity: {faults: Fault[], nodes: RaftNode[]},
- *   findings: Finding[], logsCommand: string | null}} Data
- * @typedef {Record<"began" | "ended" | "row" | "kind" | "key" | "value" | "line" | "lines" | "sentTo" | "answeredBy", Float64Array>
+ *   findings: Finding[]}} Data
+ * @typedef {Record<"began" | "ended" | "row" | "kind" | "key" | "value" | "line" | "lines" | "sentTo" | "answeredBy" | "process", Float64Array>
  *   & {texts: (at: number) => string}} Columns
  * @typedef {{begun: Float64Array, latencies: Float64Array, outcomes: Float64Array, busy: Float64Array}} Cells
  */
@@ -68,8 +68,11 @@ async function readCells({ cells, clients }) {
   return { begun, latencies: column(cells * BINS), outcomes: column(cells * clients.length), busy: column(cells * clients.length) };
 }
 
+/** Decodes zigzag encoding. @param {number} code */
+const signed = (code) => (code % 2 === 0 ? code / 2 : -(code + 1) / 2);
+
 /** @param {Data} data @returns {Promise<Columns>} */
-async function readOperations({ count, texts: textCount, unit }) {
+async function readOperations({ count, texts: textCount, unit, clients }) {
   const { column, rest } = await unpack("packed");
   // Yield between the columns of a long history, to keep the page responsive.
   const next = async (length = count) => {
@@ -85,12 +88,18 @@ async function readOperations({ count, texts: textCount, unit }) {
   }
   const [row, kind, key, value, line] = [await next(), await next(), await next(), await next(), await next()];
   for (let at = 0, last = 0; at < count; at += 1) {
-    last += line[at] % 2 === 0 ? line[at] / 2 : -(line[at] + 1) / 2;
+    last += signed(line[at]);
     line[at] = last;
   }
-  const [lines, sentTo, answeredBy, ends] = [await next(), await next(), await next(), await next(textCount)];
+  const [lines, sentTo, answeredBy, process, ends] = [await next(), await next(), await next(), await next(), await next(textCount)];
+  const processes = new Float64Array(clients.length);
+  for (let at = 0; at < count; at += 1) {
+    // A number that is not exact is not shown.
+    processes[row[at]] += Number.isSafeInteger(process[at]) ? signed(process[at]) : NaN;
+    process[at] = processes[row[at]];
+  }
   for (let at = 1; at < textCount; at += 1) ends[at] += ends[at - 1];
   const [bytes, decoder] = [rest(), new TextDecoder()];
   const texts = (/** @type {number} */ which) => decoder.decode(bytes.subarray(which === 0 ? 0 : ends[which - 1], ends[which]));
-  return { began, ended, row, kind, key, value, line, lines, sentTo, answeredBy, texts };
+  return { began, ended, row, kind, key, value, line, lines, sentTo, answeredBy, process, texts };
 }

@@ -2,7 +2,7 @@
 // What the timeline says about the selected bar, and where it leads from there.
 "use strict";
 /* exported selectionOfOperation, detailsOf */
-/* global MICROS_PER_SECOND, actionButton, addCopyButton, durationText, element, recordAt, sectionsAt, timeText */
+/* global MICROS_PER_SECOND, actionButton, addCopyButton, durationText, element, recordAt, sectionsAt, textOf, timeText */
 
 const OUTCOME_TEXTS = { ok: "took effect", failed: "did not take effect", unknown: "unknown" };
 /** The neighbours on the same key that are listed on each side, and how far they are looked for. */
@@ -17,7 +17,7 @@ function selectionOfOperation(operations, at) {
   const { columns, data } = operations;
   const [sentTo, answeredBy] = [columns.sentTo, columns.answeredBy].map((column) => data.nodeNames[column[at] - 1]);
   /** @type {[string, string][]} */
-  const facts = [["client", data.clients[columns.row[at]]]];
+  const facts = [["client", operations.client(at)]];
   if (sentTo && answeredBy && sentTo !== answeredBy) facts.push(["node", `${answeredBy} (first sent to ${sentTo})`]);
   else if (sentTo || answeredBy) facts.push(["node", sentTo ?? answeredBy]);
   facts.push(["outcome", columns.ended[at] === Infinity ? "unknown (never completed)" : OUTCOME_TEXTS[operations.outcome(at)]]);
@@ -35,7 +35,7 @@ function detailsOf(selected, operations, { reveal, close }) {
   const time = (/** @type {number} */ micros) => timeText(data, micros, precision);
 
   const facts = [...selected.facts, ["from", time(from)]];
-  const hasEnded = operation === undefined || columns.ended[operation] !== Infinity;
+  const hasEnded = operation === undefined ? to > from : columns.ended[operation] !== Infinity;
   if (hasEnded) facts.push(data.hasTimes ? ["took", durationText(to - from)] : ["to", time(to)]);
   if (operation !== undefined) {
     const [line, further] = [columns.line[operation], columns.lines[operation]];
@@ -50,15 +50,15 @@ function detailsOf(selected, operations, { reveal, close }) {
   }
 
   const links = element("p", "", { class: "links" });
-  links.append(...sectionsAt(selected).map(({ name, show }) => actionButton(name, show)));
+  links.append(...sectionsAt(selected, operation === undefined ? undefined : columns.line[operation]).map(({ name, show }) => actionButton(name, show)));
   const record = operation === undefined ? null : recordAt(columns.line[operation]);
   if (record) links.append(actionButton("History line", record));
-  if (data.logsCommand !== null) addCopyButton(links.appendChild(logsCommand(data.logsCommand, selected)));
+  if (textOf("logs-command")) addCopyButton(links.appendChild(logsCommand(textOf("logs-command"), selected)));
 
   const neighbours = operation === undefined ? [] : neighboursOf(operations, operation);
   const list = element("ol");
   for (const at of neighbours) {
-    const text = `${time(columns.began[at])} ${data.clients[columns.row[at]]}: ${operations.describe(at)} (${operations.outcome(at)})`;
+    const text = `${time(columns.began[at])} ${operations.client(at)}: ${operations.describe(at)} (${operations.outcome(at)})`;
     list.appendChild(element("li")).append(actionButton(text, () => reveal(at)));
   }
   const folded = element("details");

@@ -1,6 +1,6 @@
 // @ts-check
-// Reloads the page of a run in progress, and carries the reader's place over to the next page:
-// open sections, scroll positions and the focus. `serve` adds it to a run's report.
+// Reloads the page of a run or a soak in progress, and carries the reader's place over to the next page:
+// open sections, scroll positions and the focus.
 "use strict";
 
 addEventListener("DOMContentLoaded", () => {
@@ -64,6 +64,9 @@ addEventListener("DOMContentLoaded", () => {
       if (!isPassing && event.target instanceof Element && event.target.closest("#whole")) refresh.checked = false;
     });
   }
+
+  // A reload would also clear the search form.
+  document.querySelector("form")?.addEventListener("focusin", () => (refresh.checked = false));
 
   const timer = setInterval(() => {
     if (!refresh.checked || getSelection()?.type === "Range") return;

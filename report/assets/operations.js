@@ -30,6 +30,7 @@ class Operations {
     /** Empty until the operations are decoded. @type {Columns} */
     this.columns = {
       began: none, ended: none, row: none, kind: none, key: none, value: none, line: none, lines: none, sentTo: none, answeredBy: none,
+      process: none,
       texts: () => "",
     };
     /** The indexes of each client's operations. @type {Uint32Array[]} */
@@ -86,6 +87,12 @@ class Operations {
   /** The invocation and the completion, which is the end of the history if there was none. @param {number} at */
   interval(at) {
     return { from: this.columns.began[at], to: Math.min(this.columns.ended[at], this.data.history[1]) };
+  }
+
+  /** A standalone history has only processes, several of which may share a row. @param {number} at */
+  client(at) {
+    const [label, process] = [this.data.clients[this.columns.row[at]], this.columns.process[at]];
+    return label.startsWith("process") && !Number.isNaN(process) ? `process ${process}` : label;
   }
 
   /** Such as `write k1 7` or `read k1 → 7`. @param {number} at */

@@ -1,7 +1,7 @@
 // @ts-check
 // Starts the page's scripts. It comes last, and the others only define what it uses.
 "use strict";
-/* global Operations, Timeline, addControls, element, linkRecords, readCells, readOperations, stepperOf, textOf */
+/* global Operations, Timeline, addControls, element, linkLines, readCells, readOperations, stepperOf, textOf */
 
 /** @param {HTMLElement} place @param {Data} data */
 async function showTimeline(place, data) {
@@ -41,7 +41,7 @@ async function showTimeline(place, data) {
 }
 
 function start() {
-  linkRecords();
+  linkLines();
   const sequence = document.getElementById("sequence");
   sequence?.closest("details")?.addEventListener("toggle", () => stepperOf(sequence), { once: true });
 

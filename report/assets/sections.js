@@ -1,18 +1,15 @@
 // @ts-check
 // Opens the page's logs, messages and history lines at a given place. The URL's fragment stays, because it selects the finding.
 "use strict";
-/* exported sectionsAt, recordAt, linkRecords */
+/* exported sectionsAt, recordAt, linkLines */
 /* global showMessagesAt */
 
-/** @param {Element} target */
-function openSection(target) {
-  const section = target.closest("details");
-  if (section) section.open = true;
-}
-
-/** Marks a line of a list, and moves the reader there. @param {HTMLElement} line */
+/** Moves the reader to a line of a list, and marks it. @param {HTMLElement} line */
 function showLine(line) {
-  openSection(line);
+  const [section, sequence] = [line.closest("details"), line.closest("#sequence")];
+  if (section) section.open = true;
+  if (sequence instanceof HTMLElement) return showMessagesAt(sequence, line);
+
   line.parentElement?.querySelector("[aria-current]")?.removeAttribute("aria-current");
   line.setAttribute("aria-current", "true");
   line.tabIndex = -1;
@@ -20,45 +17,54 @@ function showLine(line) {
   line.scrollIntoView({ block: "center" });
 }
 
+/** The same, so that Back returns to the present place. @param {HTMLElement} line */
+function visitLine(line) {
+  history.pushState(null, "");
+  showLine(line);
+}
+
 /** Shows a line of the history, if the page has it. @param {number} number @returns {(() => void) | null} */
 function recordAt(number) {
   const line = document.getElementById(`line-${number}`);
-  return line && (() => showLine(line));
+  return line && (() => visitLine(line));
 }
 
 /**
- * The sections that have a part of an interval. Each states the times that it covers, in nanoseconds.
- * @param {Interval} interval @returns {{name: string, show: () => void}[]}
+ * The sections that have a part of an interval. Each states the spans that it covers, in nanoseconds.
+ * @param {Interval} interval @param {number} [own] an operation's line of the history
+ * @returns {{name: string, show: () => void}[]}
  */
-function sectionsAt({ from, to }) {
+function sectionsAt({ from, to }, own) {
   const [start, end] = [Math.floor(from * 1e3), Math.ceil(to * 1e3)];
-  /** @param {string} id @param {string} name @param {(section: HTMLElement, line: HTMLElement) => void} show */
-  const link = (id, name, show) => {
-    const section = document.getElementById(id);
-    if (!section || end < Number(section.dataset.from) || start > Number(section.dataset.to)) return [];
-    const lines = /** @type {HTMLElement[]} */ ([...section.querySelectorAll("li[data-t]")]);
-    const line = lines.find((other) => Number(other.dataset.t) >= Math.max(start, Number(section.dataset.from))) ?? lines.at(-1);
-    return line ? [{ name, show: () => show(section, line) }] : [];
-  };
+  /** @param {string} selector @param {string} name */
+  const link = (selector, name) => {
+    const section = /** @type {HTMLElement | null} */ (document.querySelector(selector));
+    const spans = section?.dataset.spans?.split(" ").map((span) => span.split("-").map(Number)) ?? [];
+    const span = spans.find(([first, last]) => first <= end && start <= last);
+    if (!section || !span) return [];
 
-  const logs = link("merged", "Logs", (_, line) => showLine(line));
-  const messages = link("sequence", "Messages", (section, line) => {
-    openSection(section);
-    showMessagesAt(section, line);
-  });
-  return [...logs, ...messages];
+    const lines = /** @type {HTMLElement[]} */ ([...section.querySelectorAll("li[data-t]")]);
+    const next = lines.find((other) => Number(other.dataset.t) >= Math.max(start, span[0]));
+    const line = lines.find((other) => other.dataset.line === `${own}`) ?? next ?? lines.at(-1);
+    return line ? [{ name, show: () => visitLine(line) }] : [];
+  };
+  return [...link("[data-finding]:not([hidden]) .merged", "Logs"), ...link("#sequence", "Messages")];
 }
 
-/** Makes the links to history lines open their section. */
-function linkRecords() {
-  const show = (/** @type {string | null | undefined} */ fragment) => {
-    const action = fragment?.startsWith("#line-") ? recordAt(Number(fragment.slice("#line-".length))) : null;
-    action?.();
-    return Boolean(action);
-  };
+/** Makes the links to history lines and to messages open their section. */
+function linkLines() {
+  const lineOf = (/** @type {string | null | undefined} */ fragment) => (/^#(line|message)-/.test(fragment ?? "") ? document.getElementById(fragment?.slice(1) ?? "") : null);
   addEventListener("click", (event) => {
-    if (event.target instanceof Element && show(event.target.closest("a")?.getAttribute("href"))) event.preventDefault();
+    const line = event.target instanceof Element ? lineOf(event.target.closest("a")?.getAttribute("href")) : null;
+    if (!line) return;
+    visitLine(line);
+    event.preventDefault();
   });
-  addEventListener("hashchange", () => show(location.hash));
-  show(location.hash);
+
+  const showNamed = () => {
+    const line = lineOf(location.hash);
+    if (line) showLine(line);
+  };
+  addEventListener("hashchange", showNamed);
+  showNamed();
 }

@@ -1,5 +1,5 @@
 // @ts-check
-// Steps through the sequence diagram, and shows the nodes' states at each step.
+// Steps through the sequence diagram, filters it, and shows the nodes' states at each step.
 "use strict";
 /* exported stepperOf, showMessagesAt */
 /* global textOf */
@@ -20,17 +20,25 @@ function showMessagesAt(sequence, line) {
   sequence.scrollIntoView({ block: "nearest" });
 }
 
+/** One node keeps all its lines, and several those between them. @param {HTMLElement} line @param {string[]} nodes columns */
+function isOfNodes(line, nodes) {
+  const ends = ["--a", "--b"].map((name) => line.style.getPropertyValue(name));
+  const chosen = ends.filter((end) => nodes.includes(end)).length;
+  return ends[0] === "" || chosen >= Math.min(nodes.length, 2);
+}
+
 /** @param {HTMLElement} sequence @returns {(line: HTMLElement) => void} */
 function showSteps(sequence) {
-  /** @type {[number, number, string][]} */
+  /** @type {[number, string][][]} */
   const states = JSON.parse(textOf("states"));
   const lines = /** @type {HTMLElement[]} */ ([...sequence.querySelectorAll("ol > li")]);
   const shown = /** @type {HTMLElement[]} */ ([...sequence.querySelectorAll(".state")]);
+  const nodes = /** @type {HTMLInputElement[]} */ ([...sequence.querySelectorAll("[data-node]")]);
   const controls = /** @type {HTMLElement} */ (sequence.querySelector(".controls"));
   const list = /** @type {HTMLElement} */ (sequence.querySelector("ol"));
-  controls.hidden = false;
+  for (const control of [controls, ...nodes]) control.hidden = false;
 
-  let current = lines.length - 1;
+  let current = 0;
   /** @param {number} at @param {boolean} scrolls */
   const go = (at, scrolls) => {
     lines[current].removeAttribute("aria-current");
@@ -38,13 +46,7 @@ function showSteps(sequence) {
     const line = lines[current];
     line.setAttribute("aria-current", "step");
     const time = Number(line.dataset.t);
-    /** @type {string[]} */
-    const now = shown.map(() => "");
-    for (const [since, node, state] of states) {
-      if (since > time) break;
-      now[node] = state;
-    }
-    shown.forEach((place, node) => (place.textContent = now[node]));
+    shown.forEach((place, node) => (place.textContent = states[node].filter(([since]) => since <= time).pop()?.[1] ?? ""));
     if (scrolls) {
       const head = /** @type {HTMLElement} */ (sequence.querySelector(".head")).offsetHeight;
       const top = line.offsetTop - sequence.offsetTop;
@@ -76,17 +78,22 @@ function showSteps(sequence) {
   });
 
   const hide = /** @type {HTMLInputElement} */ (controls.querySelector("input"));
-  const apply = () => sequence.classList.toggle("hide-quiet", hide.checked);
-  hide.addEventListener("change", apply);
-  apply();
+  const filter = () => {
+    sequence.classList.toggle("hide-quiet", hide.checked);
+    const chosen = nodes.filter((node) => node.checked).map((node) => node.dataset.node ?? "");
+    for (const line of lines) line.hidden = !isOfNodes(line, chosen);
+  };
+  sequence.addEventListener("change", filter);
+  filter();
 
-  while (current > 0 && lines[current].offsetParent === null) current -= 1;
-  go(current, true);
+  const found = document.getElementById(`at-${document.querySelector(".finding:not([hidden])")?.id}`);
+  go(found ? lines.indexOf(found) : 0, true);
 
   return (line) => {
+    if (line.hidden) for (const node of nodes) node.checked = false;
     // The messages of an operation are among the routine ones.
-    hide.checked = false;
-    apply();
+    if (!line.matches(".cause")) hide.checked = false;
+    filter();
     go(lines.indexOf(line), true);
   };
 }

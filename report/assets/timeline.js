@@ -162,6 +162,15 @@ class Timeline {
     this.#reveal(clamp(next, 0, this.data.count - 1));
   }
 
+  /** Selects a process's next operation. @param {number} process @returns {boolean} whether it has any */
+  selectProcess(process) {
+    const all = this.operations.columns.process;
+    const next = all.indexOf(process, (this.selected?.operation ?? -1) + 1);
+    const at = next >= 0 ? next : all.indexOf(process);
+    if (at >= 0) this.#reveal(at);
+    return at >= 0;
+  }
+
   /** Selects an operation, and moves to it. @param {number} at */
   #reveal(at) {
     if (!this.operations.isDecoded) return;

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use protocol::NodeId;
 use protocol::trace::Fact;
 use results::fault_group::Group;
 use results::manifest::RunManifest;
 use results::marks::RunTimes;
+use results::observers::Observed;
 use results::power_loss::PowerLoss;
 use results::status_log::StatusRecord;
 use results::timeline::describe_fault;
@@ -147,6 +149,19 @@ fn faults(events: &[FaultEvent], end: u64) -> Vec<Fault> {
     faults
 }
 
+/// Each incarnation of each node.
+fn incarnations(manifest: &RunManifest) -> impl Iterator<Item = (&NodeId, u32)> {
+    let count = |node| manifest.incarnations.get(node).map_or(1, Vec::len).max(1) as u32;
+    manifest.nodes.iter().flat_map(move |id| (0..count(id)).map(move |at| (id, at)))
+}
+
+/// The size of all traces.
+pub fn trace_bytes(run: &RunDir, manifest: &RunManifest) -> u64 {
+    incarnations(manifest)
+        .filter_map(|(id, at)| compressed::length(&run.node_trace(id, at)).ok())
+        .sum()
+}
+
 /// The leaderships of each node.
 fn leaderships(
     run: &RunDir,
@@ -154,28 +169,24 @@ fn leaderships(
     manifest: &RunManifest,
     end: u64,
 ) -> BTreeMap<String, Vec<Span>> {
-    let incarnations = |node| manifest.incarnations.get(node).map_or(1, Vec::len).max(1) as u32;
-    let traces: Vec<_> = manifest
-        .nodes
-        .iter()
-        .flat_map(|id| (0..incarnations(id)).map(move |at| (id, at)))
-        .collect();
-
-    let bytes: u64 = traces
-        .iter()
-        .filter_map(|(id, at)| compressed::length(&run.node_trace(id, *at)).ok())
-        .sum();
+    let bytes = trace_bytes(run, manifest);
     if bytes == 0 || bytes > TRACES_BYTES_MAX {
         return sampled_leaderships(run, end);
     }
 
     let mut leads: BTreeMap<String, Vec<Span>> = BTreeMap::new();
-    for (id, at) in traces {
+    // State lines show each change of a role, as a node's own trace does.
+    let observed = Observed::read(run, manifest).ok().flatten();
+    let shows_roles = observed.is_some_and(|it| it.from_states && it.failure.is_none());
+    for (id, at) in incarnations(manifest) {
+        let exit =
+            clock.lifetimes(id).find(|(own, ..)| *own == at).filter(|_| !clock.is_estimated());
+        let exit = exit.map(|(.., exit)| exit.map_or(end, |ns| end.min(ns / 1_000)));
         let spans = leads.entry(id.as_str().to_owned()).or_default();
         let lines = clock.trace(run, id, at, ALWAYS).map(|(ns, line)| (ns / 1_000, line));
         match manifest.observed {
-            true => spans.extend(observed_leaderships(lines)),
-            false => traced_leaderships(lines, spans),
+            true => spans.extend(observed_leaderships(lines, exit.filter(|_| shows_roles))),
+            false => traced_leaderships(lines, exit, spans),
         }
     }
 
@@ -195,13 +206,22 @@ fn leaderships(
     leads
 }
 
-/// The leaderships in a trace that an observer derived. The observer may miss the end of a
-/// leadership, so each span ends at the last event of the leader's term.
-fn observed_leaderships(lines: impl Iterator<Item = (u64, Vec<u8>)>) -> impl Iterator<Item = Span> {
+/// The leaderships in a trace that an observer derived. With `exit`, each lasts until the node shows
+/// another role or term, or exits. Otherwise the observer may have missed that, so each ends at the
+/// last event of its term.
+fn observed_leaderships(
+    lines: impl Iterator<Item = (u64, Vec<u8>)>,
+    exit: Option<u64>,
+) -> impl Iterator<Item = Span> {
     let mut terms: BTreeMap<u64, (Span, bool)> = BTreeMap::new();
     for (time, line) in lines {
         let Ok((event, fact)) = Fact::parse(&line) else { continue };
         let term = event.head.term;
+        if let Some((_, (span, is_open @ true))) =
+            terms.range_mut(..term).next_back().filter(|_| exit.is_some())
+        {
+            (span.to, *is_open) = (span.to.max(time), false);
+        }
         match terms.get_mut(&term) {
             Some((span, is_open)) if *is_open => {
                 span.to = span.to.max(time);
@@ -213,15 +233,22 @@ fn observed_leaderships(lines: impl Iterator<Item = (u64, Vec<u8>)>) -> impl Ite
             _ => {}
         }
     }
-    terms.into_values().map(|(span, _)| span)
+    terms.into_values().map(move |(span, is_open)| Span {
+        to: span.to.max(exit.filter(|_| is_open).unwrap_or(0)),
+        ..span
+    })
 }
 
 /// Appends the leaderships in the trace of one incarnation.
-fn traced_leaderships(lines: impl Iterator<Item = (u64, Vec<u8>)>, spans: &mut Vec<Span>) {
+fn traced_leaderships(
+    lines: impl Iterator<Item = (u64, Vec<u8>)>,
+    exit: Option<u64>,
+    spans: &mut Vec<Span>,
+) {
     let needles = [&b"\"leader\""[..], b"\"step\"", b"\"start\""];
     let finders = needles.map(memchr::memmem::Finder::new);
     let mut leads: Option<Span> = None;
-    let mut ended = 0;
+    let mut ended = exit.unwrap_or(0);
     for (time, line) in lines {
         ended = time.max(ended);
         if !finders.iter().any(|finder| finder.find(&line).is_some()) {

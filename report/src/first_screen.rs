@@ -1,17 +1,18 @@
 //! The top of the page: the story of one finding, or else the verdict and what it leaves out.
 
 use maud::{Html, html};
-use results::evidence::sentence;
+use results::evidence::{Evidence, sentence};
 use results::{CheckVerdict, Overall};
 
 use crate::meaning::meaning;
 use crate::page::{Page, Told, is_running};
-use crate::shown::{Lines, Shown};
-use crate::story::{Story, seconds};
-use crate::untested;
+use crate::shown::{Lines, Prose, Shown};
+use crate::story::{Received, Story, seconds};
+use crate::{sequence, untested};
 
 /// A longer headline, such as a panic that dumps a log, gets smaller type and scrolls.
 const LONG_HEADLINE_BYTES: usize = 300;
+const UNDECIDED_MAX: usize = 3;
 
 impl Page<'_> {
     pub fn top(&self) -> Html {
@@ -21,16 +22,19 @@ impl Page<'_> {
                 @if let Some(name) = self.run.and_then(|(_, it)| it.system_name.as_ref()) {
                     p .hint { "System: " (Shown(name)) }
                 }
+                @if self.next.is_scenario { p .hint { "This is the shrunk run." } }
                 p .verdict.(verdict.verdict.as_str()) { (verdict.verdict.as_str()) }
                 @for (at, told) in self.told.iter().enumerate() {
                     article .finding id=(told.anchor) data-finding=(told.anchor) hidden[at > 0] {
                         (story(&told.story))
+                        (received(told))
                         (self.neighbours(at))
                     }
                 }
                 @if self.told.is_empty() {
                     h1 { (Shown(&self.headline())) }
                     @if verdict.verdict == Overall::Valid { (self.untested()) }
+                    @if verdict.verdict == Overall::Unknown && !is_running(verdict) { (self.undecided()) }
                 }
                 @for failure in &verdict.harness_failures {
                     p .warning { "Harness failure while " (Shown(&failure.during)) ": " (Shown(&failure.reason)) }
@@ -74,6 +78,17 @@ impl Page<'_> {
         }
     }
 
+    /// Why the first checks could not decide, and what would help.
+    fn undecided(&self) -> Html {
+        let checks = self.verdict.checks.iter().filter(|it| it.verdict == CheckVerdict::Unknown);
+        html! {
+            @for check in checks.filter(|it| !it.is_implied()).take(UNDECIDED_MAX) {
+                p .reason tabindex="0" { code { (Shown(check.label())) } ": " (Prose(&check.reason)) }
+                @if let Some(advice) = Evidence::of(check).to_do { p { (Prose(&sentence(&advice))) } }
+            }
+        }
+    }
+
     /// A verdict without findings in one sentence.
     fn headline(&self) -> String {
         let with = |wanted| self.verdict.checks.iter().filter(move |it| it.verdict == wanted);
@@ -100,12 +115,29 @@ impl Page<'_> {
     }
 }
 
+/// The link to the message before a wrong step or a crash.
+fn received(told: &Told) -> Html {
+    let Some(Received { message, .. }) = &told.received else { return html! {} };
+    let (source, node) = (Shown(&message.record.src), Shown(&message.record.dest));
+    let link = html! { a href={ "#" (sequence::anchor(message)) } { (Shown(&message.content())) } };
+    html! {
+        p .hint {
+            @if told.story.before_exit.is_some() {
+                "The last message to reach " (node) ", which it may not have read, was " (link)
+            } @else {
+                "Before its wrong step, " (node) " had received " (link)
+            }
+            " from " (source) "."
+        }
+    }
+}
+
 fn story(story: &Story) -> Html {
     let Story { wording, rule, advice, steps, .. } = story;
     let hints = Vec::from_iter(rule.iter().chain(advice).cloned().chain(story.omission()));
     let is_long = wording.summary.len() > LONG_HEADLINE_BYTES;
     html! {
-        h1 class=[is_long.then_some("long")] tabindex=[is_long.then_some(0)] { (Shown(&sentence(&wording.summary))) }
+        h1 class=[is_long.then_some("long")] tabindex=[is_long.then_some(0)] { (Prose(&sentence(&wording.summary))) }
         @if !wording.detail.is_empty() {
             p .reason tabindex="0" { (Shown(&sentence(&wording.detail))) }
         }
@@ -119,6 +151,6 @@ fn story(story: &Story) -> Html {
                 }
             }
         }
-        @if !hints.is_empty() { p .hint { (Shown(&hints.join(" "))) } }
+        @if !hints.is_empty() { p .hint { (Prose(&hints.join(" "))) } }
     }
 }

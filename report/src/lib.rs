@@ -19,6 +19,7 @@ mod activity;
 mod appendix;
 mod cells;
 pub mod code_coverage;
+mod commands;
 mod counterexample;
 mod cycle;
 pub mod diagram;
@@ -51,6 +52,7 @@ use results::history::HistorySource;
 use results::manifest::RunManifest;
 use results::{Error, RunDir, RunVerdict, ShouldStop};
 
+pub use commands::{Command, Commands, relocated};
 pub use page::IN_PROGRESS;
 
 /// The page's file name in a run directory.
@@ -70,9 +72,6 @@ pub fn anchor(signature: &str) -> String {
     format!("finding-{:.12}", blake3::hash(signature.as_bytes()).to_hex())
 }
 
-/// A suggested command: its purpose, and the command line.
-pub type Command = (&'static str, String);
-
 /// Renders the page of a run. It embeds the pages of `histories` that the run's test commands wrote: up
 /// to three, violations first. Once `should_stop` holds, it stops reading, and marks the page as incomplete.
 ///
@@ -82,7 +81,7 @@ pub fn of_run(
     run: &RunDir,
     verdict: &RunVerdict,
     histories: &[(HistorySource, RunVerdict)],
-    next: &[Command],
+    next: &Commands,
     should_stop: &ShouldStop,
 ) -> Result<String, Error> {
     let manifest = RunManifest::read(&run.manifest())?;

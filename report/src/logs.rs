@@ -12,8 +12,8 @@ use results::{Check, RunVerdict};
 use crate::folder::document;
 use crate::shown::Shown;
 
-/// The number of colours that terms cycle through.
-const COLOURS: u64 = 4;
+/// The golden angle, by which the hues of successive terms differ. No hue recurs.
+const HUE_STEP: usize = 137;
 
 /// The logs and terms of one cluster.
 #[derive(Clone, Debug, Default)]
@@ -106,6 +106,9 @@ fn header(title: &str, columns: &BTreeSet<u64>, marked: Option<u64>) -> Html {
 
 fn logs(picture: &Picture) -> Html {
     let indexes = picture.logs.iter().flat_map(|it| it.entries.keys().copied()).collect();
+    let terms = BTreeSet::from_iter(picture.logs.iter().flat_map(|it| it.entries.values()));
+    let ranks = BTreeMap::from_iter(terms.into_iter().zip(1..));
+    let colour = |term| format!("background:hsl({} 70% 50% / .27)", ranks[term] * HUE_STEP % 360);
     html! {
         table .grid {
             (header("index", &indexes, picture.focus.idx))
@@ -114,7 +117,7 @@ fn logs(picture: &Picture) -> Html {
                     th { (Shown(&row.title)) }
                     @for index in &indexes {
                         @match row.entries.get(index) {
-                            Some(term) => td .{ "term-" (term % COLOURS) } .committed[*index <= row.commit] {
+                            Some(term) => td .committed[*index <= row.commit] style=(colour(term)) {
                                 (term)
                                 @if let Some(hash) = row.hashes.get(index) { div .hint { (hash.to_string()) } }
                             },

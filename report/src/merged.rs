@@ -7,37 +7,27 @@ use results::marks::RunTimes;
 use results::timeline::merged::{self, Entry, Filter, Kind};
 use results::{RunDir, RunManifest};
 
-use crate::Command;
-use crate::shown::{plain, seconds, truncate};
+use crate::shown::{seconds, truncate};
 
 const BEFORE_NS: u64 = 2_000_000_000;
 const AFTER_NS: u64 = 100_000_000;
 /// The maximum number of lines before the finding. The limit applies to each kind of line
 /// separately, so that operations do not displace logs and faults.
 const BEFORE_MAX: usize = 200;
+/// The same for each further finding.
+const FURTHER_MAX: usize = 10;
 const AFTER_MAX: usize = 4;
 const LINE_CHARS: usize = 400;
-
-/// The `logs` command of a run. Like the page's other commands, it has a path relative to the
-/// working directory. If those do not name the directory, it is a pack's private copy, which a
-/// reader does not have.
-pub fn logs_command(run: &RunDir, others: &[Command]) -> String {
-    let here = std::env::current_dir().unwrap_or_default();
-    let path = run.path().strip_prefix(here).unwrap_or(run.path()).to_string_lossy();
-    if !others.is_empty() && !others.iter().any(|(_, command)| command.contains(&*path)) {
-        return "whitewater logs RUN".to_owned();
-    }
-    let path = if path.is_empty() { ".".into() } else { plain(&path) };
-    format!("whitewater logs {}", shlex::try_quote(&path).unwrap_or_default())
-}
 
 pub fn section(
     run: &RunDir,
     manifest: &RunManifest,
     finding_time: u64,
     check: &str,
-    others: &[Command],
+    is_first: bool,
+    logs: &Html,
 ) -> Html {
+    let before_max = if is_first { BEFORE_MAX } else { FURTHER_MAX };
     let clock = RunTimes::read(run);
     let times = finding_time.saturating_sub(BEFORE_NS)..=finding_time.saturating_add(AFTER_NS);
     // The script leads to this section only for times of which it omits no line.
@@ -45,14 +35,14 @@ pub fn section(
     let mut filter = Filter::new(&manifest.nodes, times);
     // Include the client program, under whose name the output of test commands is recorded.
     filter.nodes.push(results::assertions::CLIENT_PROGRAM.into());
-    // Omit trace events, because the sequence diagram already shows them.
-    filter.kinds.retain(|kind| *kind != Kind::Trace);
+    // The sequence diagram shows these.
+    filter.kinds.retain(|kind| ![Kind::Trace, Kind::Message].contains(kind));
     let mut entries = merged::entries(run, &clock, &filter).enumerate().peekable();
     let mut latest: BTreeMap<&str, VecDeque<(usize, Entry)>> = BTreeMap::new();
     while let Some((number, entry)) = entries.next_if(|(_, entry)| entry.time <= Some(finding_time))
     {
         let kept = latest.entry(entry.kind.name()).or_default();
-        if kept.len() == BEFORE_MAX
+        if kept.len() == before_max
             && let Some((_, dropped)) = kept.pop_front()
         {
             complete_from = complete_from.max(dropped.time.unwrap_or(0) + 1);
@@ -67,13 +57,15 @@ pub fn section(
         details .section {
             summary { h2 { "Logs, faults and operations around the finding" } }
             p .hint {
-                "Up to " (BEFORE_MAX) " lines of each kind before it. For all of them: "
-                code .command tabindex="0" { (logs_command(run, others)) " --around finding" }
+                "Up to " (before_max) " lines of each kind before it. For all of them: "
+                code .command tabindex="0" {
+                    (logs) " --around " @if is_first { "finding" } @else { (format!("{:.3}s", finding_time as f64 / 1e9)) }
+                }
             }
             @if clock.is_estimated() {
                 p .warning { "This run has no time marks: log times are approximate (~), and lines of unknown time are omitted." }
             }
-            div #merged .merged tabindex="0" role="group" aria-label="Merged logs" data-from=(complete_from) data-to=(complete_to) {
+            div .merged id=[is_first.then_some("merged")] tabindex="0" role="group" aria-label="Merged logs" data-spans={ (complete_from) "-" (complete_to) } {
                 ol {
                     @for entry in before.values() { (line(entry)) }
                     li .found { time { (seconds(finding_time)) } b {} i { "finding" } span { (truncate(check, LINE_CHARS)) } }
@@ -86,7 +78,7 @@ pub fn section(
 
 fn line(entry: &Entry) -> Html {
     html! {
-        li data-kind=(entry.kind.name()) data-t=[entry.time] {
+        li data-kind=(entry.kind.name()) data-t=[entry.time] data-line=[entry.line] {
             time { @if entry.approximate { "~" } (entry.time.map_or_default(seconds)) }
             b { @if let Some(node) = &entry.node { (truncate(node.as_str(), LINE_CHARS)) } }
             i { (entry.kind.name()) }

@@ -17,6 +17,7 @@ pub struct Operation {
     pub ended: Option<u64>,
     /// The row of its client.
     pub row: u32,
+    pub process: i64,
     pub name: u32,
     pub outcome: Outcome,
     pub key: u32,

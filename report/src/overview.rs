@@ -1,23 +1,25 @@
 //! Packs the operations of a history for the timeline, and extracts those that findings cite.
 //!
-//! The history is read a second time, in parallel. The page stores each operation's times, client,
+//! The history is read a second time, in parallel. The page stores each operation's times, client, process,
 //! nodes, type, key, value, outcome and lines, in about twelve bytes before compression. Long values are
 //! truncated. If a history has more than [`OPERATIONS_MAX`] operations, only the part around the
 //! finding is kept.
 
 mod annotations;
+mod cited;
 mod nemesis;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use checker::history::{Event, EventKind, Name};
 use checker::value::Value;
 use results::history::{HistoryReader, HistorySource, is_transaction};
 use results::{Error, ShouldStop};
-use rustc_hash::{FxHashMap, FxHashSet};
+use rustc_hash::FxHashMap;
 
 use self::annotations::Annotations;
+pub(crate) use self::cited::{Citation, Cited, CitedOp};
 use crate::activity::Fault;
 use crate::cells::{self, Cells};
 use crate::operation::{Operation, Outcome};
@@ -40,27 +42,6 @@ const SECOND_NS: u64 = 1_000_000_000;
 const OWN_ROWS_MAX: usize = 1_024;
 /// Encoded integers below this limit are exact in JavaScript.
 const NUMBER_MAX: u64 = 1 << 50;
-
-/// An operation that a finding cites.
-#[derive(Clone, Debug)]
-pub(crate) struct CitedOp {
-    /// The lines of its events.
-    pub lines: Vec<u64>,
-    /// Its index among the page's operations, if the page has it.
-    pub at: Option<usize>,
-    /// Invocation and completion, in nanoseconds.
-    pub times: [Option<u64>; 2],
-    /// The positions of its invocation and completion among all events.
-    pub positions: [Option<u64>; 2],
-    pub client: String,
-    /// Its type, such as `write`.
-    pub f: String,
-    /// Its type and key, such as `write "k1"`.
-    pub name_and_key: String,
-    /// The value that it wrote or read.
-    pub value: String,
-    pub outcome: Outcome,
-}
 
 /// The operations of a history.
 #[derive(Debug)]
@@ -93,8 +74,7 @@ pub(crate) struct Overview {
     /// The compressed columns.
     pub packed: String,
     pub cells: Cells,
-    /// The cited operations, by the line or position of their invocation.
-    pub cited: BTreeMap<u64, CitedOp>,
+    pub cited: Cited,
 }
 
 /// The input of [`read`].
@@ -105,17 +85,14 @@ pub struct Selection<'a> {
     pub clients: Option<u64>,
     /// The number of operations in the history.
     pub operations: u64,
-    /// The lines of each cited operation's events, or their positions if `by_position`.
-    pub events: &'a [Vec<u64>],
-    /// Whether `events` has positions instead of lines.
-    pub by_position: bool,
+    pub citations: &'a [Citation],
 }
 
 struct Pending {
     /// Its index among the kept operations.
     at: Option<usize>,
-    /// The line or position by which a finding would cite it.
-    id: u64,
+    /// The position of its invocation.
+    position: u64,
     input: Value,
 }
 
@@ -150,9 +127,9 @@ pub fn read(
         Err(Error::Stopped { .. }) => {
             // If any cited operation was not read to its completion, drop them all: a diagram of a
             // partial counterexample would mislead.
-            let has_ended = |id| builder.cited.get(id).is_some_and(|it| it.positions[1].is_some());
-            if !builder.cited_ids.iter().all(has_ended) {
-                builder.cited.clear();
+            let has_ended = |it| builder.cited.get(it).is_some_and(|it| it.positions[1].is_some());
+            if !selection.citations.iter().all(has_ended) {
+                builder.cited = Cited::default();
             }
             Ok(builder.finish(Annotations::default(), true))
         }
@@ -161,11 +138,6 @@ pub fn read(
 }
 
 struct Builder {
-    cited_ids: FxHashSet<u64>,
-    by_position: bool,
-    /// Cited lines that hold more than one operation. Such a citation is ambiguous, so the page
-    /// shows no operation for it.
-    ambiguous: FxHashSet<u64>,
     /// The index of the first operation to keep.
     first: u64,
     seen: u64,
@@ -184,23 +156,15 @@ struct Builder {
     texts: Vec<u8>,
     text_lengths: Vec<u64>,
     interned: FxHashMap<Box<str>, u64>,
-    cited: BTreeMap<u64, CitedOp>,
+    cited: Cited,
     last: u64,
 }
 
 impl Builder {
     fn new(selection: &Selection<'_>) -> Builder {
-        // Estimate the index of the finding's operation: each operation takes two lines.
-        let finding = selection.events.iter().flatten().max().map_or(0, |line| line / 2);
+        let finding = selection.citations.iter().map(Citation::estimated_index).max().unwrap_or(0);
         let latest = selection.operations.saturating_sub(OPERATIONS_MAX);
         Builder {
-            cited_ids: selection
-                .events
-                .iter()
-                .filter_map(|events| events.first().copied())
-                .collect(),
-            by_position: selection.by_position,
-            ambiguous: FxHashSet::default(),
             first: finding.saturating_sub(OPERATIONS_MAX / 2).min(latest),
             seen: 0,
             position: 0,
@@ -215,7 +179,7 @@ impl Builder {
             texts: Vec::new(),
             text_lengths: Vec::new(),
             interned: FxHashMap::default(),
-            cited: BTreeMap::new(),
+            cited: Cited::new(selection.citations),
             last: 0,
         }
     }
@@ -255,14 +219,14 @@ impl Builder {
         let is_kept = number >= self.first && (self.operations.len() as u64) < OPERATIONS_MAX;
         let at = is_kept.then_some(self.operations.len());
 
-        let id = if self.by_position { position } else { event.line };
-        if self.cited_ids.contains(&id) {
+        if self.cited.note_invocation(event.line, position) {
             let name_and_key = match &event.key {
                 Some(key) => format!("{} {key}", event.f),
                 None => event.f.to_string(),
             };
             let cited = CitedOp {
                 lines: vec![event.line],
+                process: event.process,
                 at,
                 times: [self.has_times.then_some(time), None],
                 positions: [Some(position), None],
@@ -275,9 +239,7 @@ impl Builder {
                 value: value_text(&event.value, None),
                 outcome: Outcome::Unknown,
             };
-            if self.cited.insert(id, cited).is_some() {
-                self.ambiguous.insert(id);
-            }
+            self.cited.by_position.insert(position, cited);
         }
 
         if is_kept {
@@ -293,6 +255,7 @@ impl Builder {
                 began: time,
                 ended: None,
                 row,
+                process: event.process,
                 name,
                 outcome,
                 key,
@@ -301,7 +264,7 @@ impl Builder {
             });
         }
 
-        self.pending.insert(event.process, Pending { at, id, input: event.value });
+        self.pending.insert(event.process, Pending { at, position, input: event.value });
     }
 
     fn end(&mut self, event: &Event, time: u64, position: u64) {
@@ -313,7 +276,7 @@ impl Builder {
         };
         self.rows.ended(event.process, outcome == Outcome::Unknown);
         let output = (outcome == Outcome::Ok).then_some(&event.value);
-        if let Some(cited) = self.cited.get_mut(&pending.id) {
+        if let Some(cited) = self.cited.by_position.get_mut(&pending.position) {
             cited.lines.push(event.line);
             (cited.positions[1], cited.outcome) = (Some(position), outcome);
             cited.times[1] = cited.times[0].map(|_| time);
@@ -429,6 +392,11 @@ impl Builder {
         column(&mut |op| op.lines[1].saturating_sub(op.lines[0]));
         column(&mut |op| annotations.node_of(op.lines[0]));
         column(&mut |op| annotations.node_of(op.lines[1]));
+        let mut processes = vec![0; self.rows.owners.len()];
+        column(&mut |op| {
+            let before = std::mem::replace(&mut processes[op.row as usize], op.process);
+            zigzag(op.process.wrapping_sub(before))
+        });
         packer.column(&self.text_lengths);
         packer.bytes(&self.texts);
 
@@ -441,8 +409,6 @@ impl Builder {
         let faults = if is_run { Vec::new() } else { self.faults(&annotations, span[1]) };
         let clients = self.rows.owners.len();
         let cells = cells::of(&self.operations, clients, span.map(|micros| micros * 1_000));
-        let mut cited = self.cited;
-        cited.retain(|id, _| !self.ambiguous.contains(id));
 
         Overview {
             count,
@@ -461,7 +427,7 @@ impl Builder {
             texts: self.text_lengths.len(),
             packed: packer.finish(),
             cells,
-            cited,
+            cited: self.cited,
         }
     }
 }

@@ -14,16 +14,18 @@ use serde_json::Value as Json;
 use crate::activity::{self, Activity};
 use crate::meaning::meaning;
 use crate::missing::Missing;
-use crate::overview::{self, CitedOp, Overview, Selection};
+use crate::overview::{self, Citation, CitedOp, Overview, Selection};
 use crate::records::records;
+use crate::sequence::{self, Focus};
 use crate::shown::{Shown, folded, json as script_json, seconds};
-use crate::story::Story;
-use crate::{Command, code_coverage, merged, sequence};
+use crate::story::{Received, Story};
+use crate::{Commands, code_coverage, merged};
 
-pub(crate) const SCRIPTS: [&str; 19] = [
+pub(crate) const SCRIPTS: [&str; 20] = [
     include_str!("../assets/dom.js"),
     include_str!("../assets/numbers.js"),
     include_str!("../assets/data.js"),
+    include_str!("../assets/relocate.js"),
     include_str!("../assets/copy.js"),
     include_str!("../assets/findings.js"),
     include_str!("../assets/operations.js"),
@@ -53,11 +55,16 @@ pub struct Told {
     pub anchor: String,
     pub check: Check,
     pub story: Story,
+    /// The time around which logs and messages are shown.
+    time: Option<u64>,
+    /// The last message before its wrong step or its crash.
+    pub received: Option<Received>,
 }
 
 impl Told {
     fn new(check: &Check, story: Story) -> Told {
-        Told { anchor: crate::anchor(&signature(check)), check: check.clone(), story }
+        let (anchor, time) = (crate::anchor(&signature(check)), story.time);
+        Told { anchor, check: check.clone(), received: story.before_exit.clone(), story, time }
     }
 }
 
@@ -76,15 +83,11 @@ pub struct Page<'a> {
     pub run: Option<(&'a RunDir, &'a RunManifest)>,
     /// The sequence diagram; `None` if it would be empty.
     sequence: Option<Html>,
-    /// The time of the first finding.
-    finding_time: Option<u64>,
     pub missing: Missing,
-    pub next: &'a [Command],
+    pub next: &'a Commands,
     pub records: Vec<(u64, String)>,
     /// The violated checks, the earliest finding first.
     pub findings: Vec<Check>,
-    /// Whether operations are identified by the positions of their events instead of their lines.
-    by_position: bool,
     /// Whether a budget or a signal stopped the reading of the records.
     pub is_partial: bool,
     /// The pages of the histories that test commands wrote.
@@ -96,7 +99,7 @@ pub fn of_run(
     manifest: &RunManifest,
     verdict: &RunVerdict,
     embedded: Vec<String>,
-    next: &[Command],
+    next: &Commands,
     should_stop: &ShouldStop,
 ) -> String {
     let mut findings = distinct_findings(verdict);
@@ -105,8 +108,7 @@ pub fn of_run(
     let selection = Selection {
         clients: Some(manifest.scenario.clients.into()),
         operations: operations(verdict),
-        events: &lines,
-        by_position: false,
+        citations: &Vec::from_iter(findings.iter().flat_map(Citation::all)),
     };
     let source = HistorySource::path(&run.history());
     let source = source.with_late_replies().unwrap_or(source);
@@ -131,7 +133,14 @@ pub fn of_run(
             traces if traces == *run => Story::with_activity(run, manifest, check, &activity),
             _ => Story::of(whole_run, manifest, check),
         };
-        Told { check: manifest.name_check(check), ..Told::new(check, story) }
+        let mut told = Told { check: manifest.name_check(check), ..Told::new(check, story) };
+        if !should_stop() {
+            told.time = told.time.or_else(|| Subject::origin_of(run, &told.check));
+            if let Some(step) = Evidence::of(check).wrong_step {
+                told.received = Received::before(run, manifest, &step);
+            }
+        }
+        told
     };
     let told = Vec::from_iter(findings.iter().take(TOLD_MAX).map(tell));
     let findings = findings.iter().map(|it| manifest.name_check(it)).collect();
@@ -146,7 +155,6 @@ pub fn of_run(
         told,
         run: Some((run, manifest)),
         sequence: None,
-        finding_time: None,
         missing: Missing::of_run(run, is_running(verdict)),
         next,
         embedded,
@@ -154,13 +162,9 @@ pub fn of_run(
         findings,
         group: group.as_deref(),
         is_partial,
-        by_position: false,
     };
 
     if !is_partial {
-        let first = page.told.first();
-        page.finding_time =
-            first.and_then(|it| it.story.time.or_else(|| Subject::origin_of(run, &it.check)));
         page.sequence = page.sequence(run, manifest);
     }
     page.render().into_string()
@@ -172,12 +176,9 @@ pub fn of_history(
     should_stop: &ShouldStop,
 ) -> Result<String, Error> {
     let findings = distinct_findings(verdict);
-    // Prefer event positions to line numbers, because the whole history may be on one line.
-    let by_position = findings.iter().all(|check| Evidence::of(check).order.is_some());
-    let events =
-        findings.iter().flat_map(|check| events_of(check, by_position)).collect::<Vec<_>>();
+    let citations = &Vec::from_iter(findings.iter().flat_map(Citation::all));
     let operations = operations(verdict);
-    let selection = Selection { clients: None, operations, events: &events, by_position };
+    let selection = Selection { clients: None, operations, citations };
     let overview = overview::read(source, &selection, should_stop)?;
 
     // Detect a file that changed after it was checked, by comparing operation counts. The verdict's
@@ -204,13 +205,11 @@ pub fn of_history(
         run: None,
         group: None,
         sequence: None,
-        finding_time: None,
         missing: Missing::default(),
-        next: &[],
+        next: &Commands::default(),
         embedded: Vec::new(),
         records: Vec::new(),
         findings,
-        by_position,
     };
     Ok(page.render().into_string())
 }
@@ -227,12 +226,15 @@ pub fn is_running(verdict: &RunVerdict) -> bool {
     matches!(&verdict.checks[..], [check] if check.name == IN_PROGRESS)
 }
 
-/// The first finding of each signature of each check.
+/// The first finding of each signature of each check, except those that another one implies.
 fn distinct_findings(verdict: &RunVerdict) -> Vec<Check> {
+    let mut all = Vec::from_iter(violations(verdict).flat_map(Check::findings));
+    if !all.iter().all(Check::is_implied) {
+        all.retain(|it| !it.is_implied());
+    }
     let mut seen = BTreeSet::new();
-    let all = violations(verdict).flat_map(Check::findings);
-    all.filter(|it| seen.insert((it.name.clone(), FindingRecord::of(it).map(|it| it.signature))))
-        .collect()
+    all.retain(|it| seen.insert((it.name.clone(), FindingRecord::of(it).map(|it| it.signature))));
+    all
 }
 
 fn signature(check: &Check) -> String {
@@ -262,14 +264,6 @@ fn explanation(check: &Check) -> String {
     match meaning(&check.name).filter(|_| check.reason.is_empty()) {
         Some(rule) => rule.expected.to_owned(),
         None => check.reason.clone(),
-    }
-}
-
-/// The positions or lines of each cited operation's events.
-fn events_of(check: &Check, by_position: bool) -> Vec<Vec<u64>> {
-    match by_position {
-        true => Evidence::of(check).order.unwrap_or_default(),
-        false => Evidence::of(check).lines,
     }
 }
 
@@ -304,7 +298,7 @@ impl Page<'_> {
                     title { (Shown(&self.title)) }
                     style { (Html::from_already_escaped_const(crate::STYLE)) }
                 }
-                body {
+                body data-run=[self.next.run.as_deref().map(Shown)] data-in-run=[self.run.filter(|_| self.next.is_in_run).map(|(run, _)| run.id())] data-beside-scenario[self.next.is_scenario] {
                     main {
                         (self.top())
                         (self.timeline())
@@ -318,9 +312,7 @@ impl Page<'_> {
                         }
                         (self.caveats())
                         (self.gst())
-                        @if let (Some((run, manifest)), Some(finding_time)) = (self.run, self.finding_time) {
-                            (merged::section(run, manifest, finding_time, &self.findings[0].name, self.next))
-                        }
+                        (self.merged_logs())
                         @if let Some(sequence) = &self.sequence { (sequence) }
                         (self.checks())
                         (self.faults())
@@ -352,9 +344,32 @@ impl Page<'_> {
                 @if let Some(coverage) = Coverage::of(self.verdict).filter(|it| *it != Coverage::default()) {
                     p { "Exercised: " (Shown(&coverage.report().headline())) }
                 }
-                @if !self.next.is_empty() {
-                    dl .commands {
-                        @for (what, command) in self.next { dt { (what) } dd { code .command tabindex="0" { (Shown(command)) } } }
+                @if !self.next.all.is_empty() { (self.commands()) }
+            }
+        }
+    }
+
+    fn commands(&self) -> Html {
+        let first = self.told.first().map(|it| &it.anchor);
+        html! {
+            dl .commands {
+                @for command in &self.next.all {
+                    @let anchor = command.signature.as_deref().map(crate::anchor);
+                    div data-finding=[&anchor] hidden[anchor.is_some() && anchor.as_ref() != first] {
+                        dt { (command.purpose) } dd { code .command tabindex="0" { (Shown(&command.line)) } }
+                    }
+                }
+            }
+        }
+    }
+
+    fn merged_logs(&self) -> Html {
+        let Some((run, manifest)) = self.run.filter(|_| !self.is_partial) else { return html! {} };
+        html! {
+            @for (at, told) in self.told.iter().enumerate() {
+                @if let Some(time) = told.time {
+                    div data-finding=(told.anchor) hidden[at > 0] {
+                        (merged::section(run, manifest, time, &told.check.name, at == 0, &self.next.logs()))
                     }
                 }
             }
@@ -366,7 +381,7 @@ impl Page<'_> {
         let stat = |name: &str| self.verdict.stats.get(name).filter(|value| !value.is_null());
         if let Some((run, manifest)) = self.run {
             let scenario = &manifest.scenario;
-            facts.push(("system", scenario.system.clone()));
+            facts.push(("system", results::system_name(&scenario.system).to_owned()));
             facts.push(("mode", scenario.mode.to_string()));
             facts.push(("workload", scenario.workload.clone()));
             facts.push(("nodes", manifest.members().len().to_string()));
@@ -403,14 +418,12 @@ impl Page<'_> {
     /// The operations that a check cites, in the order of its evidence.
     pub fn cited(&self, check: &Check) -> Vec<&CitedOp> {
         let Some(overview) = &self.overview else { return Vec::new() };
-        let events = events_of(check, self.by_position);
-        events.iter().filter_map(|events| overview.cited.get(events.first()?)).collect()
+        Citation::all(check).iter().filter_map(|it| overview.cited.get(it)).collect()
     }
 
     /// The operation that cannot be linearized.
     pub fn marked(&self, check: &Check) -> Option<&CitedOp> {
-        let (at, events) = (Evidence::of(check).marked?, events_of(check, self.by_position));
-        self.overview.as_ref()?.cited.get(events.get(at)?.first()?)
+        self.overview.as_ref()?.cited.get(Citation::all(check).get(Evidence::of(check).marked?)?)
     }
 
     fn gst(&self) -> Html {
@@ -432,21 +445,24 @@ impl Page<'_> {
         }
     }
 
-    /// The messages up to the first finding, or else up to the first effective fault.
+    /// The messages around the elections, and around the findings or else the first effective fault.
     fn sequence(&mut self, run: &RunDir, manifest: &RunManifest) -> Option<Html> {
-        let finding_time = self.finding_time;
-        let fault = self.activity.faults.iter().find(|fault| fault.effective);
-        let what = match (finding_time, fault) {
-            (Some(_), _) if self.findings.len() > 1 => "up to the first finding",
-            (Some(_), _) => "up to the finding",
-            (None, Some(_)) => "up to the first fault",
-            (None, None) => "up to the end",
+        let mut foci = Vec::from_iter(self.told.iter().filter_map(|told| {
+            let is_about_clients = !self.cited(&told.check).is_empty();
+            Some(Focus { time: told.time?, finding: Some(told), is_about_clients })
+        }));
+        let fault = self.activity.faults.iter().find(|it| it.effective).map(|it| it.from * 1_000);
+        let what = match (foci.len(), fault) {
+            (0, Some(_)) => "the first fault",
+            (0, None) => "the end",
+            (1, _) => "the finding",
+            _ => "the findings",
         };
-        let until = finding_time.or(fault.map(|fault| fault.from * 1_000)).or(manifest.times.end);
-        let first = self.findings.first();
-        let is_about_clients = first.is_some_and(|check| !self.cited(check).is_empty());
-        let diagram = until.map(|until| sequence::diagram(run, manifest, until, is_about_clients));
-        let diagram = diagram.unwrap_or_default();
+        if let (Some(time), true) = (fault.or(manifest.times.end), foci.is_empty()) {
+            foci.push(Focus { time, finding: None, is_about_clients: false });
+        }
+
+        let diagram = sequence::diagram(run, manifest, &self.activity, &foci, &self.next.logs());
         let is_listed = self.missing.about("messages.jsonl.zst").is_some();
         if diagram.is_truncated && !is_listed && !is_running(self.verdict) {
             self.missing.add("messages.jsonl.zst", "messages.jsonl.zst is truncated");
@@ -459,7 +475,7 @@ impl Page<'_> {
                 (note)
                 @if let Some(diagram) = diagram.markup { (diagram) } @else { p { "No messages were recorded." } }
             };
-            folded(&format!("Messages {what}"), &content)
+            folded(&format!("Messages around elections and {what}"), &content)
         })
     }
 

@@ -18,6 +18,24 @@ impl ToHtml for Shown<'_> {
     }
 }
 
+/// Renders a sentence as [`Shown`] does, with code for the parts between backticks.
+#[derive(Clone, Copy, Debug)]
+pub struct Prose<'a>(pub &'a str);
+
+impl ToHtml for Prose<'_> {
+    fn append_html_to(&self, output: &mut maud::Output) {
+        let text = plain(self.0);
+        if text.matches('`').count() % 2 == 1 || text.contains("``") {
+            return text.as_ref().append_html_to(output);
+        }
+        output.push(html! {
+            @for (at, part) in text.split('`').enumerate() {
+                @if at % 2 == 1 { code { (part) } } @else { (part) }
+            }
+        });
+    }
+}
+
 /// Renders the first lines of a text, each as [`Shown`].
 #[derive(Clone, Copy, Debug)]
 pub struct Lines<'a>(pub &'a str);

@@ -7,7 +7,6 @@ use results::marks::RunTimes;
 use serde_json::{Value as Json, json};
 
 use crate::activity::{Fault, Node, Span};
-use crate::merged::logs_command;
 use crate::overview::Overview;
 use crate::page::{Page, Told};
 use crate::shown::Shown;
@@ -37,7 +36,6 @@ impl Page<'_> {
             "clients": overview.clients,
             "nodeNames": overview.nodes,
             "activity": { "faults": self.shown_faults(overview), "nodes": self.shown_nodes(overview) },
-            "logsCommand": self.run.map(|(run, _)| logs_command(run, self.next)),
             "unit": overview.unit_ns as f64 / 1e3,
             "findings": Vec::from_iter(self.told.iter().map(finding)),
         })
@@ -133,6 +131,7 @@ impl Page<'_> {
                         @if overview.origin_seconds > 0 {
                             p .hint { "Times on this page are those of the file, minus " (overview.origin_seconds) " s." }
                         }
+                        @if self.run.is_some() { p #logs-command hidden { (self.next.logs()) } }
                         div #whole .whole {
                             (self.legend(overview))
                             noscript { p { "This part needs JavaScript." } }

@@ -19,7 +19,9 @@ fn mode(manifest: &RunManifest) -> String {
     let mode = manifest.scenario.mode;
     match mode {
         Mode::Lockstep => format!("real time: the run had a virtual clock (--mode {mode})"),
-        _ => format!("chosen schedules: the run was in real time (--mode {mode})"),
+        _ => format!(
+            "rare orders of events, which --mode lockstep explores: the run was in real time (--mode {mode})"
+        ),
     }
 }
 
@@ -32,7 +34,12 @@ fn faults(verdict: &RunVerdict, manifest: &RunManifest) -> Option<String> {
 
     let applies = |it: &&Group| !BYZANTINE.contains(it) || !manifest.byzantine.is_empty();
     let missing = Group::ALL.iter().filter(applies).filter(|it| !happened.contains(it));
-    let names = Vec::from_iter(missing.map(|it| it.name()));
+    let names = Vec::from_iter(missing.map(|it| match it {
+        // Killed nodes restart too.
+        Group::Restart => "restart (after SIGTERM)",
+        Group::Process => "process (one of a node's several)",
+        _ => it.name(),
+    }));
     (!names.is_empty()).then(|| format!("faults that never happened: {}", names.join(", ")))
 }
 

@@ -27,7 +27,10 @@ fn recorded() -> RunDir {
 fn recorded_page(dir: &Path) -> PathBuf {
     let run = recorded();
     let verdict = RunVerdict::read(&run.verdict()).unwrap();
-    page_of(dir, &report::of_run(&run, &verdict, &[], &[], &never()).unwrap())
+    page_of(
+        dir,
+        &report::of_run(&run, &verdict, &[], &report::Commands::default(), &never()).unwrap(),
+    )
 }
 
 fn page_of(dir: &Path, text: &str) -> PathBuf {
@@ -46,10 +49,11 @@ fn the_messages_can_be_stepped_through() {
     browser.open(&recorded_page(dir.path()));
     browser.eval("document.querySelector('#sequence').closest('details').open = true");
     browser.wait_for("document.querySelector('#sequence [aria-current]')");
-    // The last step is the finding. The header shows the node states at the current step.
+    // It opens on the finding. The header shows the node states at the current step.
     let current = "document.querySelector('#sequence [aria-current]').textContent";
     let last = browser.eval(current);
-    assert!(last.as_str().unwrap().contains("read k1 sees null"), "{last}");
+    assert!(last.as_str().unwrap().contains("finding: linearizable"), "{last}");
+    audit::save_view(&mut browser, "sequence.png");
     let states = "[...document.querySelectorAll('#sequence .state')].map((state) => state.innerText.split('\\n').slice(0, 2).join())";
     let at_the_end = browser.eval(states);
     assert_eq!(at_the_end[0], "leader,term 2", "{at_the_end}");
@@ -61,7 +65,7 @@ fn the_messages_can_be_stepped_through() {
         ["follower,term 0", "pre-candidate,term 0"],
         "{at_first}"
     );
-    browser.eval("document.querySelector('#sequence ol > li:last-child').click()");
+    browser.eval("document.querySelector('#sequence .found').click()");
     assert_eq!(browser.eval(states), at_the_end);
     browser.eval("document.querySelector('#sequence [data-step=\"-1\"]').click()");
     assert_ne!(browser.eval(current), last);

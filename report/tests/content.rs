@@ -15,7 +15,9 @@ fn never() -> results::ShouldStop {
 fn page() -> String {
     let run = RunDir::open(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/run")).unwrap();
     let verdict = RunVerdict::read(&run.verdict()).unwrap();
-    let next = [("Do the run again:", "whitewater replay 'a run'".to_owned())];
+    let line = "whitewater replay 'a run'".to_owned();
+    let all = vec![report::Command { purpose: "Do the run again:", line, signature: None }];
+    let next = report::Commands { run: Some("'a run'".to_owned()), all, ..Default::default() };
     report::of_run(&run, &verdict, &[], &next, &never()).unwrap()
 }
 
@@ -56,7 +58,7 @@ fn the_first_screen_has_the_anomaly_its_story_and_the_timeline() {
 #[test]
 fn the_counterexample_marks_the_stale_read() {
     let page = page();
-    let finding = between(&page, "<h1>", "Messages up to the finding");
+    let finding = between(&page, "<h1>", "Messages around elections and the finding");
     let marked = between(finding, "<g class=\"ok marked\">", "</g>");
     assert!(marked.contains("read → null") && marked.contains("▼ anomaly"), "{marked}");
 }
@@ -73,9 +75,14 @@ fn a_crash_is_quoted_with_its_stack() {
     }]);
     let check = Check::new("unexpected-exit", CheckVerdict::Violation, reason).with_evidence(exit);
 
-    let page =
-        report::of_run(&run, &RunVerdict::new("x", vec![check], Vec::new()), &[], &[], &never())
-            .unwrap();
+    let page = report::of_run(
+        &run,
+        &RunVerdict::new("x", vec![check], Vec::new()),
+        &[],
+        &report::Commands::default(),
+        &never(),
+    )
+    .unwrap();
     let top = between(&page, "<header>", "</header>");
     assert!(top.contains("<h1>n1 died: &lt;index&gt; is damaged.</h1>"), "{top}");
     assert!(top.contains("    main.go:7") && !top.contains("started"), "{top}");
@@ -85,23 +92,17 @@ fn a_crash_is_quoted_with_its_stack() {
 #[test]
 fn arrows_point_from_sender_to_recipient() {
     let page = page();
-    let messages = between(&page, "Messages up to the finding", "</details>");
+    let messages = between(&page, "Messages around elections and the finding", "</details>");
     let line = |text: &str| {
         let line = messages.split("<li ").find(|line| line.contains(text));
         line.unwrap_or_else(|| panic!("{text} is missing")).to_owned()
     };
-    // Columns are 100 units wide, with the nodes at their centres. The arrowhead is at the end of
-    // the SVG path.
-    let sent = line("n3 → n1: request_vote<");
-    assert!(
-        sent.starts_with("class=\"sent\"") && sent.contains("d=\"M250 8H50M62 3L50 8L62 13\""),
-        "{sent}"
-    );
-    let lost = line("n3 → n4: append_entries, lost");
-    assert!(
-        lost.starts_with("class=\"lost\"") && lost.contains("d=\"M250 8H350M338 3L350"),
-        "{lost}"
-    );
+    let shape =
+        |line: &str| [between(line, "class=\"", "\""), between(line, "style=\"", "\"")].join(" ");
+    let sent = line("n3 → n1 #1: request_vote<");
+    assert!(shape(&sent) == "sent --a:2;--b:0" && sent.contains("<i class=\"left\">"), "{sent}");
+    let lost = line(": append_entries, lost");
+    assert!(shape(&lost).starts_with("lost --a:2;--b:"), "{lost}");
     assert!(line("a partition separates").starts_with("class=\"fault\""));
 }
 
@@ -192,7 +193,7 @@ fn lost_writes_are_listed_with_their_disk_model() {
     let mut verdict = RunVerdict::read(&run.verdict()).unwrap();
     let summary = json!({ "lost": ["1.000s n1 <wal>: bytes 481..510"], "model": "posix" });
     verdict.stats.insert(results::power_loss::KEY.to_owned(), summary);
-    let page = report::of_run(&run, &verdict, &[], &[], &never()).unwrap();
+    let page = report::of_run(&run, &verdict, &[], &report::Commands::default(), &never()).unwrap();
     let section = between(&page, "Writes lost to power loss", "</section>");
     assert!(section.contains("n1 &lt;wal&gt;: bytes 481..510"), "{section}");
     assert!(section.contains("Disk model: posix."), "{section}");
@@ -214,7 +215,7 @@ fn evidence_of_any_shape_gets_a_page() {
         assert_eq!(report::diagram::lines(&check), None);
         let verdict = RunVerdict::new("run", vec![check], Vec::new());
         assert!(
-            report::of_run(&run, &verdict, &[], &[], &never())
+            report::of_run(&run, &verdict, &[], &report::Commands::default(), &never())
                 .unwrap()
                 .contains("The evidence as JSON")
         );
@@ -231,7 +232,12 @@ fn the_story_does_not_depend_on_the_wording_of_sentences() {
         check.evidence = evidence.into();
     }
     let story = |page: &str| between(page, "<ol class=\"outline\">", "</ol>").to_owned();
-    assert_eq!(story(&report::of_run(&run, &verdict, &[], &[], &never()).unwrap()), story(&page()));
+    assert_eq!(
+        story(
+            &report::of_run(&run, &verdict, &[], &report::Commands::default(), &never()).unwrap()
+        ),
+        story(&page())
+    );
 }
 
 #[test]

@@ -45,7 +45,9 @@ impl Fixture {
 
     /// The page, from the given heading to the next one.
     fn section(&self, heading: &str) -> String {
-        let page = report::of_run(&self.run, &self.verdict, &[], &[], &never()).unwrap();
+        let page =
+            report::of_run(&self.run, &self.verdict, &[], &report::Commands::default(), &never())
+                .unwrap();
         let (_, rest) = page.split_once(heading).unwrap_or_else(|| panic!("{heading}: {page}"));
         rest.split("<h2>").next().unwrap().to_owned()
     }
@@ -53,8 +55,14 @@ impl Fixture {
 
 #[test]
 fn a_complete_run_has_no_warning() {
-    let page =
-        report::of_run(&Fixture::new().run, &Fixture::new().verdict, &[], &[], &never()).unwrap();
+    let page = report::of_run(
+        &Fixture::new().run,
+        &Fixture::new().verdict,
+        &[],
+        &report::Commands::default(),
+        &never(),
+    )
+    .unwrap();
     assert!(!page.contains(TOP) && !page.contains("This part is not complete"), "{page}");
 }
 
@@ -63,8 +71,8 @@ fn a_missing_file_is_named_in_its_section() {
     for (name, heading) in [
         ("history.jsonl", "aria-label=\"Timeline\""),
         ("faults.jsonl", "Faults, with evidence"),
-        ("messages.jsonl.zst", "Messages up to the finding</h2>"),
-        ("nodes/n3/trace.0.jsonl", "Messages up to the finding</h2>"),
+        ("messages.jsonl.zst", "Messages around elections and the finding</h2>"),
+        ("nodes/n3/trace.0.jsonl", "Messages around elections and the finding</h2>"),
     ] {
         let fixture = Fixture::new();
         fs::remove_file(fixture.path(name)).unwrap();
@@ -111,7 +119,14 @@ fn an_interrupted_page_keeps_the_verdict_and_is_marked_incomplete() {
     for is_stopped in [false, true] {
         let stop: results::ShouldStop = std::sync::Arc::new(move || is_stopped);
         for page in [
-            report::of_run(&fixture.run, &fixture.verdict, &[], &[], &stop).unwrap(),
+            report::of_run(
+                &fixture.run,
+                &fixture.verdict,
+                &[],
+                &report::Commands::default(),
+                &stop,
+            )
+            .unwrap(),
             report::of_history(&history, &fixture.verdict, &stop).unwrap(),
         ] {
             assert_eq!(page.contains("This page is incomplete"), is_stopped);

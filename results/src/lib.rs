@@ -74,7 +74,7 @@ pub use manifest::RunManifest;
 pub use run_dir::{DEFAULT_OUT, RunDir, write_atomically};
 pub use run_id::RunId;
 pub use scenario::{PartialSettings, Settings};
-pub use shown::{is_control, shown};
+pub use shown::{is_control, shown, system_name};
 pub use units::{BudgetLimits, Span};
 pub use verdict::{
     Check, CheckVerdict, FaultCount, HarnessFailure, Overall, RunVerdict, exit_code,

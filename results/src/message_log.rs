@@ -2,18 +2,22 @@
 //!
 //! Each flush ends a zstd block, so after a kill the file is readable up to the last flush.
 
-use std::collections::VecDeque;
+mod fields;
+mod pairs;
+mod reader;
+
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::Ordering;
 
 use serde::{Deserialize, Serialize};
 
 use crate::Error;
 use crate::json_log::{JsonLog, read_json_log};
 use crate::lines::{self, Lines};
-use crate::time_scan::time_of;
+
+pub use fields::Fields;
+pub use reader::{Head, LOOK_BACK_NS, Message, Messages, last_to};
 
 /// The version of the `messages.jsonl.zst` format, recorded in `run.json`.
 pub const MESSAGES_FORMAT: u32 = 1;
@@ -65,6 +69,34 @@ pub struct MessageRecord {
     /// Its number on its link, from 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub number: Option<u64>,
+    /// The microseconds until it arrives, if they were known when it was logged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub delay_us: Option<u64>,
+    /// The microseconds until a copy arrives.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repeat_us: Option<u64>,
+    /// What it said, abridged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fields: Option<Fields>,
+}
+
+impl MessageRecord {
+    /// A record with only the required fields.
+    pub fn new(time: u64, src: &str, dest: &str, kind: &str, fate: Fate) -> MessageRecord {
+        MessageRecord {
+            time,
+            src: src.to_owned(),
+            dest: dest.to_owned(),
+            kind: kind.to_owned(),
+            fate,
+            fault: None,
+            bytes: 0,
+            number: None,
+            delay_us: None,
+            repeat_us: None,
+            fields: None,
+        }
+    }
 }
 
 /// Writes `messages.jsonl.zst`.
@@ -140,51 +172,17 @@ pub fn each(path: &Path, mut take: impl FnMut(MessageRecord)) -> Result<(), Erro
     Ok(())
 }
 
-/// The last messages up to a time.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Last {
-    /// The messages, in order.
-    pub messages: Vec<MessageRecord>,
-    /// Whether the file is truncated, so that messages before that time may be missing.
-    pub is_cut: bool,
-}
-
-/// The last `count` messages up to `time`. Other lines are not parsed.
-///
-/// # Errors
-/// [`Error::Io`]; [`Error::Line`] for a line that is too long.
-pub fn last_until(path: &Path, time: u64, count: usize) -> Result<Last, Error> {
-    let lines::Opened { source, cut } = lines::open(path)?;
-    let mut lines = Lines::new(source);
-    let mut last: VecDeque<Vec<u8>> = VecDeque::with_capacity(count + 1);
-    while let Some(line) = lines.next(path)? {
-        match time_of(line.bytes, "time") {
-            Some(at) if at > time => break,
-            Some(_) => last.push_back(line.bytes.to_vec()),
-            None => {}
-        }
-        if last.len() > count {
-            last.pop_front();
-        }
-    }
-    let messages = last.iter().filter_map(|line| serde_json::from_slice(line).ok()).collect();
-    Ok(Last { messages, is_cut: cut.load(Ordering::Relaxed) })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn message(time: u64) -> MessageRecord {
         MessageRecord {
-            time,
-            src: "n1".into(),
-            dest: "n2".into(),
-            kind: "append_entries".into(),
-            fate: Fate::Dropped,
             fault: Some(time % 7),
             bytes: time * 31,
             number: Some(time),
+            fields: Fields::of_object(r#"{"term": 2}"#),
+            ..MessageRecord::new(time, "n1", "n2", "append_entries", Fate::Dropped)
         }
     }
 
@@ -192,14 +190,15 @@ mod tests {
     fn a_golden_line() {
         assert_eq!(
             serde_json::to_string(&message(9)).unwrap(),
-            r#"{"time":9,"src":"n1","dest":"n2","kind":"append_entries","fate":"dropped","fault":2,"bytes":279,"number":9}"#
+            r#"{"time":9,"src":"n1","dest":"n2","kind":"append_entries","fate":"dropped","fault":2,"bytes":279,"number":9,"fields":{"term":2}}"#
         );
     }
 
     #[test]
     fn flushed_records_survive_and_a_truncated_file_yields_a_prefix() {
         let temp = tempfile::tempdir().unwrap();
-        let path = temp.path().join("messages.jsonl.zst");
+        let run = crate::RunDir::create_unlinked(temp.path(), 0, || 0).unwrap();
+        let path = run.messages();
         let mut writer = MessageLogWriter::create(&path).unwrap();
         let messages: Vec<_> = (0..60).map(message).collect();
         for (at, message) in messages.iter().enumerate() {
@@ -211,9 +210,12 @@ mod tests {
         // The writer is unfinished, as after a kill.
         let bytes = std::fs::read(&path).unwrap();
         assert_eq!(read_message_log(&path).unwrap().records, messages);
-        let last = |time, count| last_until(&path, time, count).unwrap();
-        assert_eq!(last(40, 7), Last { messages: messages[34..=40].to_vec(), is_cut: false });
-        assert_eq!(last(u64::MAX, 100), Last { messages: messages.clone(), is_cut: true });
+        let is_cut = || {
+            let mut all = Messages::read(&run, u64::MAX, |_| true);
+            assert_eq!(all.by_ref().count(), messages.len());
+            all.is_cut()
+        };
+        assert!(is_cut());
         for cut in 0..bytes.len() {
             std::fs::write(&path, &bytes[..cut]).unwrap();
             let log = read_message_log(&path).unwrap();
@@ -221,6 +223,6 @@ mod tests {
         }
         std::fs::write(&path, &bytes).unwrap();
         writer.finish().unwrap();
-        assert!(!last_until(&path, u64::MAX, 100).unwrap().is_cut);
+        assert!(!is_cut());
     }
 }

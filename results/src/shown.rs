@@ -21,9 +21,22 @@ pub fn shown(path: &Path) -> String {
     out
 }
 
+/// A scenario's `system`. The lab's is a generated file in the cache, which means nothing to a reader.
+pub fn system_name(system: &str) -> &str {
+    let folder = system.strip_suffix("/system.toml").and_then(|it| it.rsplit_once("/lab-"));
+    let is_digest = |it: &str| it.len() == 12 && it.bytes().all(|it| it.is_ascii_hexdigit());
+    if folder.is_some_and(|(_, it)| is_digest(it)) { "the lab's solution" } else { system }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_labs_generated_system_gets_a_name() {
+        assert_eq!(system_name("/cache/lab-1f3ea04e07e9/system.toml"), "the lab's solution");
+        assert_eq!(system_name("my/lab-two/system.toml"), "my/lab-two/system.toml");
+    }
 
     #[test]
     fn control_characters_are_escaped() {

@@ -163,14 +163,23 @@ fn records(
 /// Adds the faults and sorts by time. At equal times, causes come first: a heal precedes the steps
 /// that it enables, and an injection follows the steps that triggered it.
 fn merge_faults(steps: Vec<Step>, faults: Vec<FaultEvent>) -> Vec<Step> {
-    let (heals, faults): (Vec<_>, Vec<_>) =
-        faults.into_iter().partition(|event| event.op == FaultOp::Heal);
+    let (heals, faults) = split_heals(faults);
     let mut all = Vec::new();
     push_faults(&heals, &mut all);
     all.extend(steps);
     push_faults(&faults, &mut all);
     all.sort_by_key(|step| step.time);
     all
+}
+
+/// The heals that come first among simultaneous steps, and the other events. A fault of no duration
+/// still begins before it ends.
+fn split_heals(faults: Vec<FaultEvent>) -> (Vec<FaultEvent>, Vec<FaultEvent>) {
+    let injections = faults.iter().filter(|it| it.op == FaultOp::Inject).map(|it| (it.id, it.time));
+    let injections = HashSet::<_>::from_iter(injections);
+    faults
+        .into_iter()
+        .partition(|it| it.op == FaultOp::Heal && !injections.contains(&(it.id, it.time)))
 }
 
 /// Whether a trace event is part of an outline.
@@ -422,14 +431,8 @@ mod tests {
     #[test]
     fn simultaneous_drops_share_a_step() {
         let message = |time, dest: &str, fault| MessageRecord {
-            time,
-            src: "n5".into(),
-            dest: dest.into(),
-            kind: "append_entries".into(),
-            fate: Fate::Dropped,
             fault,
-            bytes: 0,
-            number: None,
+            ..MessageRecord::new(time, "n5", dest, "append_entries", Fate::Dropped)
         };
         let mut steps = Vec::new();
         let lost = [(1, "n1", Some(3)), (1, "n2", Some(3)), (1, "n3", None), (2, "n1", Some(3))];

@@ -188,6 +188,7 @@ impl<Op> Problem<'_, Op> {
                 cut.line
             ),
             forgotten: false,
+            failed_write: None,
             method,
             stats: Stats { operations: 0, keys: 0, methods: BTreeMap::new() },
         }))

@@ -124,6 +124,7 @@ fn forged_counterexamples_are_rejected() {
             implies: String::new(),
             method: Method::Search,
             forgotten: false,
+            failed_write: None,
             stats: Stats { operations: 0, keys: 0, methods: std::collections::BTreeMap::new() },
         };
         let found = verify_violation(&history, &spec, &violation);

@@ -138,6 +138,7 @@ fn reading_a_failed_write_names_that_write() {
         checker::check(&history, &ModelSpec::natural(ModelKind::CasRegister), &Budget::unlimited());
     let Ok(Verdict::Violation(violation)) = verdict else { panic!("{verdict:?}") };
     assert!(violation.why.contains("reported as a definite failure"), "{}", violation.why);
+    assert_eq!(violation.failed_write.map(|it| it.invoked.line), Some(1));
 }
 
 #[test]

@@ -47,6 +47,7 @@ fn confirms(spec: &ModelSpec, script: &str) -> bool {
         implies: String::new(),
         method: Method::Search,
         forgotten: false,
+        failed_write: None,
         stats: Stats { operations: 0, keys: 0, methods: Default::default() },
     };
     let is_confirmed = verify_violation(&history, spec, &violation) == Ok(Verification::Confirmed);

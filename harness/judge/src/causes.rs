@@ -95,6 +95,19 @@ pub fn causes(verdict: &RunVerdict) -> Vec<Finding> {
     all
 }
 
+/// How many of the [`causes`] after the first are not known to be later.
+pub fn ties(verdict: &RunVerdict) -> usize {
+    let all = causes(verdict);
+    let is_timed = are_timed(&all);
+    all.iter().skip(1).take_while(|it| !is_timed || it.origin_ns() == all[0].origin_ns()).count()
+}
+
+/// A finding without a time concerns the end of the run, unless it is a message. That may have come
+/// at any time, so no order is known.
+fn are_timed(all: &[Finding]) -> bool {
+    all.iter().all(|it| it.onset_ns.is_some() || !it.signature.is_message())
+}
+
 /// The check that names a run: of its first cause, or else of its first finding.
 pub fn earliest(verdict: &RunVerdict) -> Option<Check> {
     let first = |all: Vec<Finding>| all.into_iter().next();
@@ -107,9 +120,7 @@ pub fn every_cause(verdict: &RunVerdict) -> Vec<Finding> {
     let exits = exits(&all);
     all.retain(|it| !is_consequence(verdict, it, &exits));
 
-    // A finding without a time concerns the end of the run, unless it is a message. That may have
-    // come at any time, so no order is known.
-    let is_timed = all.iter().all(|it| it.onset_ns.is_some() || !it.signature.is_message());
+    let is_timed = are_timed(&all);
 
     // Among findings of one moment, a wrong step precedes its damage. Otherwise the most specific
     // leads, as among those without times.

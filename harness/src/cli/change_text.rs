@@ -7,46 +7,56 @@
 
 use std::path::Path;
 
+use clap::builder::styling::Style;
 use judge::triage::attribution::Standing;
 use search::change::report::{Fact, Report};
-use search::soak::reports::change::{ChangeSummary, DESCRIBED_MAX};
+use search::soak::reports::change::ChangeSummary;
 
 use super::output::{BOLD, RED, YELLOW};
+use super::screen::{Rank, Screen};
 use super::text::{Page, plain};
 use super::verdict_text::TEXT_AT;
 
-fn heading(page: &mut Page, standing: Standing, text: &str) {
-    let label = match standing {
+/// The most failures that a soak's screen names.
+const NAMED_MAX: usize = 6;
+
+fn label(standing: Standing) -> (Style, &'static str) {
+    match standing {
         Standing::Introduced => (RED, "introduced"),
         Standing::Lead => (RED, "probable"),
         Standing::Uncompared => (YELLOW, "uncompared"),
         Standing::Doubt => (YELLOW, "unconfirmed"),
         Standing::InBase => (BOLD, "in base"),
-    };
-    page.item(0, label, TEXT_AT, text);
+    }
+}
+
+fn write_fact(page: &mut Page, Fact { label, text, is_code }: &Fact) {
+    match is_code {
+        true => page.line(format!("{BOLD}{label:TEXT_AT$}{BOLD:#}{}", plain(text))),
+        false => page.item(0, (BOLD, label), TEXT_AT, text),
+    }
 }
 
 pub fn report(page: &mut Page, report: &Report<'_>) {
-    heading(page, report.standing, &report.title());
-    for Fact { label, text, is_code } in report.facts() {
-        match is_code {
-            true => page.line(format!("{BOLD}{label:TEXT_AT$}{BOLD:#}{}", plain(&text))),
-            false => page.item(0, (BOLD, label), TEXT_AT, &text),
-        }
-    }
+    page.item(0, label(report.standing), TEXT_AT, &report.title());
+    report.facts().iter().for_each(|it| write_fact(page, it));
 }
 
-pub fn summary(page: &mut Page, change: &ChangeSummary, folder: &Path) {
-    page.item(0, (BOLD, "change"), TEXT_AT, &change.verdict);
-    for failure in &change.failures {
+pub fn summary(screen: &mut Screen, change: &ChangeSummary, folder: &Path) {
+    screen.item(Rank::Answer, (BOLD, "change"), 5, &change.verdict);
+    for failure in change.failures.iter().take(NAMED_MAX) {
         let text = format!("{} ({})", failure.signature.masked(), failure.evidence());
-        heading(page, failure.standing, &text);
+        screen.item(Rank::Name, label(failure.standing), 3, &text);
     }
-    change.unreached().iter().for_each(|it| page.item(0, (YELLOW, "unreached"), TEXT_AT, it));
+    if let more @ 1.. = change.failures.len().saturating_sub(NAMED_MAX) {
+        screen.item(Rank::Limit, (BOLD, ""), 1, &format!("and {more} more"));
+    }
+    change.unreached().iter().for_each(|it| screen.item(Rank::Limit, (YELLOW, "unreached"), 2, it));
 
-    for described in change.reports(folder).take(DESCRIBED_MAX) {
-        page.gap();
-        report(page, &described);
+    if let Some(first) = change.reports(folder).next() {
+        screen.add(Rank::Spacing, Page::gap);
+        screen.item(Rank::Advice, label(first.standing), 2, &first.title());
+        first.facts().iter().for_each(|it| screen.add(Rank::Advice, |page| write_fact(page, it)));
+        screen.add(Rank::Spacing, Page::gap);
     }
-    page.gap();
 }

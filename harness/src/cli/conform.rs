@@ -150,7 +150,8 @@ pub fn main(arguments: &Arguments) -> anyhow::Result<u8> {
 
 fn print(report: &Report) {
     let mut page = output::results_page();
-    for row in &report.rows {
+    let skipped = skipped(report);
+    for row in report.rows.iter().filter(|it| !skipped.iter().any(|other| other.id == it.id)) {
         let style = match row.status {
             Status::Pass => GREEN,
             Status::Fail => RED,
@@ -173,6 +174,7 @@ fn print(report: &Report) {
             page.line(format!("{:COLUMN$}run: {}", "", super::text::plain(&dir.to_string_lossy())));
         }
     }
+    print_skipped(&mut page, &skipped);
     print_options(&mut page, &report.options);
     print_costs(&mut page, &report.costs);
     print_failures(&mut page, report);
@@ -183,6 +185,25 @@ fn print(report: &Report) {
     page.gap();
     page.paragraph(0, &format!("{}: {}", report.system, counts.join(", ")));
     output::print(page);
+}
+
+/// The rows that were skipped without a run, unless they are too few to be listed together.
+fn skipped(report: &Report) -> Vec<&Row> {
+    let is_bare =
+        |it: &&Row| it.status == Status::NotOffered && it.fix.is_none() && it.run_dir.is_none();
+    let all = Vec::from_iter(report.rows.iter().filter(is_bare));
+    if all.len() > 1 { all } else { Vec::new() }
+}
+
+/// Names the rows in two lines, and gives their reason if they have only one.
+fn print_skipped(page: &mut Page, skipped: &[&Row]) {
+    let Some(first) = skipped.first() else { return };
+    let ids = Vec::from_iter(skipped.iter().map(|it| it.id.to_string())).join(", ");
+    let text = match skipped.iter().all(|it| it.detail == first.detail) {
+        true => format!("{ids} ({})", first.detail),
+        false => format!("(--format json says why) {ids}"),
+    };
+    page.clipped_item((DIM, Status::NotOffered.label()), COLUMN, 2, &text);
 }
 
 /// One bug often fails many cases.

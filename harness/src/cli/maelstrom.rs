@@ -238,7 +238,7 @@ impl Test {
         }
         if self.log_net_send {
             output::print_note(&format!(
-                "messages are recorded, without bodies, in {latest}/messages.jsonl.zst"
+                "messages are recorded, with abridged bodies, in {latest}/messages.jsonl.zst"
             ));
         }
     }

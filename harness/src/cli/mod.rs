@@ -33,6 +33,7 @@ mod run;
 mod runs;
 mod scenario_flags;
 mod score;
+mod screen;
 mod serve;
 mod shrink;
 mod soak;

@@ -12,10 +12,11 @@ use cluster::host::shell::quoted;
 use cluster::manifest::Manifest;
 use judge::Watch;
 use judge::inputs::Subject;
+use report::{Command, Commands};
 use results::code_coverage::CodeCoverage;
 use results::{BudgetLimits, RunDir, RunVerdict, ShouldStop, derived, exit_code};
 use search::pack;
-use search::run::page;
+use search::run::page::{self, Place};
 
 use super::{output, usage_error};
 
@@ -120,9 +121,21 @@ fn write(
         Subject::Run(run) => match pack::archive_of(run.path()) {
             Some(pack) => {
                 let replay = format!("whitewater replay {} --trust-embedded", quoted(&pack));
-                page::render(run, verdict, &[(page::PACK_ADVICE, replay)], should_stop)?
+                let all =
+                    vec![Command { purpose: page::PACK_ADVICE, line: replay, signature: None }];
+                page::render(run, verdict, &Commands { all, ..Commands::default() }, should_stop)?
             }
-            None => page::of_run(run, verdict, should_stop)?,
+            None => {
+                let directory =
+                    std::path::absolute(path).ok().and_then(|it| it.parent()?.canonicalize().ok());
+                let is_in_run = directory.as_deref() == Some(run.path());
+                page::of_run(
+                    run,
+                    verdict,
+                    if is_in_run { Place::InRun } else { Place::Elsewhere },
+                    should_stop,
+                )?
+            }
         },
         Subject::Logs(logs) => {
             report::logs::page(verdict, logs.pictures.get().map_or(&[], Vec::as_slice))

@@ -125,6 +125,22 @@ impl Page {
         self.hanging_item(indent, label, column, column, text);
     }
 
+    /// Like [`Page::item`] without an indent. A text of more than `lines` lines ends in an ellipsis.
+    pub fn clipped_item(&mut self, label: (Style, &str), column: usize, lines: usize, text: &str) {
+        let written = |text: &str| {
+            let mut page = Page::new(self.columns);
+            page.item(0, label, column, text);
+            page.text
+        };
+        let fits = |text: &str| written(text).lines().count() <= lines;
+
+        let cut = |end: usize| format!("{}…", &text[..end]);
+        let ends = Vec::from_iter(text.char_indices().map(|(at, _)| at).take(lines * self.columns));
+        let end = ends[..ends.partition_point(|end| fits(&cut(*end)))].last().copied().unwrap_or(0);
+        let clipped = cut(text[..end].rfind(' ').unwrap_or(end));
+        self.text += &written(if fits(text) { text } else { &clipped });
+    }
+
     /// Like [`Page::item`]; continuation lines begin at `hang`.
     pub fn hanging_item(
         &mut self,

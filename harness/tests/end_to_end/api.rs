@@ -105,7 +105,8 @@ fn a_soak_begins_without_faults_and_shows_the_fields_of_one_difference_in_one_ro
     let soak = "soak --system store.toml --mode lockstep --seed 1 --runs 1 --shrink 0s --out out --format json";
     let summary = scene.whitewater(soak).expect(VIOLATION).json();
 
-    let [row] = &summary["causes"].as_array().unwrap()[..] else { panic!("{summary}") };
+    assert_eq!(summary["table"].as_array().unwrap().len(), 1, "{summary}");
+    let row = &summary["causes"][0];
     assert_eq!(row["consequences"][0], "replicas: api (GET /get/<key>: /total)");
     let again = scene
         .whitewater("run out/latest/stages/0.toml --out again --format json")

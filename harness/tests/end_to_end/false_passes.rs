@@ -55,7 +55,7 @@ fn a_soak_needs_an_effective_fault_and_every_report_counts_them() {
     let kills = summary["faults"]["kill-one"]["effective"].as_u64().unwrap();
     assert!(kills > 0 && summary["ok_under_faults"].as_u64().unwrap() > 0, "{summary}");
     for (text, counted) in [
-        (done.words(), format!("kill-one {kills}/{kills}")),
+        (done.words(), format!("{kills} injected, {kills} effective")),
         (latest(&scene, "summary.md"), format!("| kill-one | {kills} | {kills} |")),
         (latest(&scene, "junit.xml"), format!("\"faults.kill-one.effective\" value=\"{kills}\"")),
     ] {

@@ -171,7 +171,7 @@ fn the_written_file_accepts_a_night_and_a_return_after_a_fix_in_a_library_is_red
     let (bug, once) = ("echo CORRUPT page >&2", "--system system.toml --runs 1");
     night(bug, "--system system.toml --runs 5", VIOLATION, "/report.html#finding-");
     night("", "--system ./system.toml --runs 6", VALID, "| gone: ");
-    night(bug, once, VIOLATION, "| back | 100 %, 0 %, now 100 % |");
+    night(bug, once, VIOLATION, "| back | earlier 100 %, 0 %, now 100 % |");
     night(bug, once, VALID, "| recurring |");
     night(bug, &format!("{once} --keys 9"), VALID, "which differ in keys.");
 

@@ -95,7 +95,13 @@ fn filters_select_lines_and_runs_without_marks_are_approximate() {
     let is_near = |it: &Json| it["time"].as_u64().unwrap().abs_diff(800_000_000) <= 300_000_000;
     selects("--from 500ms --to 1.1s", &is_near);
     selects("--around 800ms --window 300ms", &is_near);
-    selects("--node n2", &|it| it["node"] == "n2" || it["node"].is_null());
+    selects("--node n2", &|it| {
+        it["node"] == "n2" || it["node"].is_null() || it["record"]["dest"] == "n2"
+    });
+    selects("--node n1,n2 --only message --grep ^n.\\s→\\sn", &|it| {
+        ["src", "dest"].iter().all(|end| ["n1", "n2"].iter().any(|node| it["record"][end] == *node))
+            && it["kind"] == "message"
+    });
     selects("--only op --key k0", &|it| it["kind"] == "op" && it["record"]["key"] == "k0");
     selects("--grep ^commit.term", &|it| it["record"]["ev"] == "commit");
     assert!(!logs(&scene, "runs/latest --around finding --window 1ms").is_empty());

@@ -103,6 +103,7 @@ mod test_commands;
 mod traced_go;
 mod tradeoff;
 mod transactions;
+mod true_pages;
 #[cfg(target_arch = "x86_64")]
 mod unmodified;
 mod user_files;

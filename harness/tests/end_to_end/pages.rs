@@ -1,7 +1,7 @@
 //! The reports of fresh runs in a browser, one for each kind of finding.
 
 #[path = "../../../report/tests/support/audit.rs"]
-mod audit;
+pub mod audit;
 #[path = "../../../report/tests/support/mod.rs"]
 pub mod support;
 
@@ -102,4 +102,86 @@ fn the_page_of_a_real_product_is_legible() {
     let search = "--seed 1..11 --until violation --jobs 1";
     scene.whitewater(&format!("run --system {system} {settings} {search}")).expect(VIOLATION);
     assert_legible(&mut browser, &scene, "redis", Some("linearizable"));
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_wrong_vote_leads_to_its_request_which_is_paired_with_its_reply() {
+    let Some(mut browser) = browser() else { return };
+    let scene = Scene::new("messages");
+    let search = "--mode lockstep --seed 1..101 --until violation --jobs 1 --out out";
+    scene.whitewater(&format!("run --bug vote-without-log-check {search}")).expect(VIOLATION);
+    browser.open(&scene.path("out/latest/report.html"));
+    browser.wait_for("document.querySelector('#whole canvas')?.dataset.drawn > 0");
+
+    browser.eval("document.querySelector('header a[href^=\"#message-\"]').click()");
+    let current = "document.querySelector('details[open] #sequence [aria-current]')";
+    let request = browser.eval(&format!("{current}.querySelector('span').innerText"));
+    let request = request.as_str().unwrap();
+    let words = Vec::from_iter(request.split_whitespace());
+    let (candidate, voter, number) = (words[0], words[2], words[3].trim_end_matches(':'));
+    assert!(
+        request.contains(": request_vote ")
+            && request.contains(&format!("{voter} has last reported: ")),
+        "{request}"
+    );
+    audit::save_view(&mut browser, "messages.png");
+
+    for node in [candidate, voter] {
+        let labels = "[...document.querySelectorAll('#sequence .names label')]";
+        browser.eval(&format!("{labels}.find((it) => it.innerText.trim() === '{node}').click()"));
+    }
+    let shown = browser.eval("[...document.querySelectorAll('#sequence li span')].filter((it) => it.offsetParent).map((it) => it.innerText)");
+    let shown = shown.as_array().unwrap().iter().map(|it| it.as_str().unwrap());
+    let messages = Vec::from_iter(shown.filter(|it| it.split(' ').nth(1) == Some("→")));
+    let [there, back] = [format!("{candidate} → {voter} "), format!("{voter} → {candidate} ")];
+    assert!(
+        messages.iter().all(|it| it.starts_with(&there) || it.starts_with(&back)),
+        "{messages:#?}"
+    );
+    let reply = messages
+        .iter()
+        .find(|it| it.starts_with(&back) && it.contains(&format!("answers {number}\n")));
+    assert!(
+        reply.is_some_and(
+            |it| it.contains("granted=true") && it.contains("in reply to request_vote")
+        ),
+        "{messages:#?}"
+    );
+
+    assert_ne!(browser.eval("scrollY"), 0);
+    browser.eval("history.back()");
+    browser.wait_for("scrollY === 0");
+    assert_eq!(browser.errors, [""; 0]);
+}
+
+/// The history is Porcupine's `test_data/kv/c10-bad.txt`, which a checkout does not include.
+#[test]
+#[ignore = "second tier"]
+fn the_page_of_a_public_history_of_several_keys_marks_only_the_violated_one() {
+    let history =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/histories/kv/c10-bad.jsonl");
+    let Ok(history) = std::fs::read(history) else {
+        return crate::scene::report_skip("../shared/histories is absent");
+    };
+    let Some(mut browser) = browser() else { return };
+    let scene = Scene::new("public-history");
+    scene.file("history.jsonl", history);
+    let check = "check history.jsonl --model kv-append --report page.html --format json";
+    let verdict = scene.whitewater(check).expect(VIOLATION).json();
+    audit::assert_legible(&mut browser, "public-history", &scene.path("page.html"));
+
+    let key = verdict["checks"][0]["evidence"]["key"].as_str().unwrap();
+    let titles = browser.eval("[...document.querySelectorAll('[data-finding]:not([hidden]) .bars a title')].map((it) => it.textContent)");
+    let titles = Vec::from_iter(titles.as_array().unwrap().iter().map(|it| it.as_str().unwrap()));
+    assert!(
+        titles.len() > 1 && titles.iter().all(|it| it.contains(&format!(" {key}"))),
+        "{key}: {titles:#?}"
+    );
+
+    let find = "Object.assign(document.querySelector('#whole input'), { value: 7 })";
+    browser
+        .eval(&format!("{find}.dispatchEvent(new KeyboardEvent('keydown', {{ key: 'Enter' }}))"));
+    browser
+        .wait_for("document.querySelector('.details').textContent.includes('client process 7 ')");
 }

@@ -65,12 +65,13 @@ fn a_stale_read_has_one_story_everywhere_and_each_command_answers_in_a_screen() 
 
 #[test]
 #[ignore = "second tier"]
-fn a_wrong_vote_is_told_with_the_entry_at_stake_and_the_winner() {
+fn a_wrong_vote_is_told_with_the_entry_at_stake() {
     let scene = Scene::new("story-of-a-vote");
     let screen = found(&scene, "vote-without-log-check", "");
 
     let told = steps(&screen);
-    assert_in_order(&told, &[", as the leader of term", "grants its vote", "in place of"]);
+    assert_in_order(&told, &[", as the leader of term", "grants its vote"]);
+    assert!(told.last().unwrap().contains("grants its vote"), "{told:#?}");
     assert!(told.iter().all(|it| !it.contains("clients")), "{told:#?}");
     assert_eq!(screen.matches("Expected:").count(), 1, "{screen}");
 }

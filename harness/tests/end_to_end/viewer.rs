@@ -9,6 +9,7 @@ use results::exit_code::{VALID, VIOLATION};
 use results::{Check, RunVerdict};
 use serde_json::{Value as Json, json};
 
+use crate::pages::audit::save_view;
 use crate::pages::support::Browser;
 use crate::scene::{Running, Scene, read_json};
 use crate::support::wait_until;
@@ -19,13 +20,13 @@ const SOAK: &str = "soak --mode lockstep --time-limit 2s --min-ok 1 --seed 1 --s
 const BUG: &str = "--bug apply-on-append --runs 2";
 
 /// `serve` on a scene's `results`.
-struct Viewer {
+pub struct Viewer {
     server: Running,
     origin: String,
 }
 
 impl Viewer {
-    fn start(scene: &Scene) -> Viewer {
+    pub fn start(scene: &Scene) -> Viewer {
         let server = scene.start_with("serve --port 0", &[]);
         wait_until("the server says where it listens", || server.printed().ends_with('\n'));
         let origin = server.printed().trim().trim_end_matches('/').to_owned();
@@ -37,7 +38,13 @@ impl Viewer {
         navigate(browser, |it| _ = it.call("Page.navigate", json!({"url": url})));
     }
 
-    fn stop(self) {
+    /// A page that needs the index, as it comes through a forwarded port.
+    pub fn get(&self, path: &str) -> String {
+        wait_until("the folder is indexed", || is_indexed(self));
+        crate::reports::get(self.origin.trim_start_matches("http://"), path, "localhost:8000").1
+    }
+
+    pub fn stop(self) {
         kill(self.server.pid(), Signal::SIGTERM).unwrap();
         self.server.finish().expect(VALID);
     }
@@ -115,8 +122,7 @@ fn each_row_of_a_soak_links_to_its_own_finding() {
 
     let summary = read_json(&soak.join("summary.json"));
     let rows = summary["table"].as_array().unwrap();
-    let runs = BTreeSet::from_iter(rows.iter().map(|it| it["run"].as_str().unwrap()));
-    assert!(runs.len() < rows.len(), "some rows must share a run: {page}");
+    assert!(rows.len() < summary["causes"].as_array().unwrap().len(), "{page}");
     for row in rows {
         let [signature, run] = ["cause", "run"].map(|it| row[it].as_str().unwrap());
         assert!(signatures(&soak.join(run)).contains(signature), "{row}");
@@ -153,7 +159,7 @@ fn a_reader_gets_from_the_newest_soak_to_its_reports_and_back() {
         assert_fits(browser, width);
         let last = "#causes tbody tr:last-child";
         let signature = text(browser, &format!("{last} strong"));
-        follow(browser, &format!("{last} a"), "report");
+        follow(browser, &format!("{last} a"), "report, not shrunk");
         assert_eq!(browser.eval("location.hash"), format!("#{}", report::anchor(&signature)));
 
         follow(browser, ".trail a", "Soak nightly/");
@@ -230,5 +236,91 @@ fn the_page_of_a_running_run_keeps_the_readers_place() {
         assert_eq!(browser.eval("document.querySelector('#refresh')"), Json::Null);
         assert_eq!(browser.errors, [""; 0]);
     }
+    viewer.stop();
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_soaks_page_follows_it_until_it_is_killed() {
+    let Some(mut browser) = Browser::start(1280, 800) else { return };
+    let (scene, browser) = (Scene::new("viewer-running"), &mut browser);
+    let soak = scene.start_with(&format!("{SOAK} --for 10m --jobs 1 --out results"), &[]);
+    let summary = scene.path("results/latest/summary.json");
+    wait_until("the soak reports", || summary.exists());
+
+    let viewer = Viewer::start(&scene);
+    wait_until("the folder is indexed", || is_indexed(&viewer));
+    let source = "window.setInterval = (tick) => { window.tick = tick; }";
+    browser.call("Page.addScriptToEvaluateOnNewDocument", json!({"source": source}));
+    viewer.open(browser, "/soak/latest");
+    navigate(browser, |it| _ = it.eval("tick()"));
+    let page = text(browser, "main");
+    assert!(
+        page.starts_with("running") && page.contains("left\n9 min") && !page.contains("Undecided"),
+        "{page}"
+    );
+    save_view(browser, "running-soak.png");
+    assert!(viewer.get("/run/latest/running/gone").contains("This run has ended."));
+
+    kill(soak.pid(), Signal::SIGKILL).unwrap();
+    soak.finish();
+    let mut last = read_json(&summary);
+    last["updated_unix_ms"] = json!(last["updated_unix_ms"].as_u64().unwrap() - 60_000);
+    std::fs::write(&summary, last.to_string()).unwrap();
+    wait_until("the viewer sees the silence", || {
+        viewer.get("/soak/latest").contains("not reported since")
+    });
+
+    viewer.open(browser, "/soak/latest");
+    let page = text(browser, "main");
+    assert!(page.starts_with("unfinished") && !page.contains("passed"), "{page}");
+    assert_eq!(browser.eval("document.querySelector('#refresh')"), Json::Null);
+    save_view(browser, "killed-soak.png");
+    assert_eq!(browser.errors, [""; 0]);
+    viewer.stop();
+}
+
+#[test]
+#[ignore = "second tier"]
+fn a_moved_soak_opens_its_shrunk_run_and_offers_commands_that_work() {
+    let Some(mut browser) = Browser::start(1280, 800) else { return };
+    let (scene, browser) = (Scene::new("viewer-shrunk"), &mut browser);
+    let soak = SOAK.replace("--shrink 0s", "--shrink 3s");
+    scene.whitewater(&format!("{soak} --bug apply-on-append --runs 1 --out old")).expect(VIOLATION);
+    std::fs::rename(scene.path("old"), scene.path("results")).unwrap();
+    let works = |browser: &mut Browser, verb: &str, code| {
+        let all = "[...document.querySelectorAll('code')].map((it) => it.textContent)";
+        let line =
+            browser.eval(&format!("{all}.find((it) => it.startsWith('whitewater {verb} '))"));
+        let arguments = line.as_str().unwrap().strip_prefix("whitewater ").unwrap();
+        assert!(arguments.starts_with(&format!("{verb} /")), "{line}");
+        scene.whitewater(&format!("{arguments} --out again")).expect(code);
+    };
+
+    let viewer = Viewer::start(&scene);
+    wait_until("the folder is indexed", || is_indexed(&viewer));
+    viewer.open(browser, "/soak/latest");
+    let page = text(browser, "main");
+    assert!(page.contains("Tested") && page.contains("apply-on-append"), "{page}");
+    save_view(browser, "soak.png");
+
+    follow(browser, "#causes a", "shrunk run");
+    assert!(text(browser, "header").contains("This is the shrunk run."));
+    browser.wait_for("document.querySelector('#whole canvas')?.dataset.drawn > 0");
+    save_view(browser, "shrunk-run.png");
+    works(browser, "run", VIOLATION);
+    follow(browser, ".trail a", "Soak");
+    follow(browser, "#causes a", "report, not shrunk");
+    works(browser, "replay", VIOLATION);
+    viewer.open(browser, "/issue/latest/summary.md");
+    works(browser, "run", VIOLATION);
+
+    let row = &read_json(&scene.path("results/latest/summary.json"))["table"][0];
+    let file = |field: &str| scene.path("results/latest").join(row[field].as_str().unwrap());
+    browser.open(&file("shrunk"));
+    works(browser, "run", VIOLATION);
+    browser.open(&file("run").join(report::FILE_NAME));
+    works(browser, "replay", VIOLATION);
+    assert_eq!(browser.errors, [""; 0]);
     viewer.stop();
 }

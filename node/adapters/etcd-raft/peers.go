@@ -9,17 +9,52 @@ import (
 	ww "etcd-raft/whitewater"
 )
 
-// peerBody wraps a message of the library. The other fields are for fault triggers and reports.
+// payload is the only part of a message that its receiver reads.
+type payload struct {
+	Raft []byte `json:"_raft"`
+}
+
+// peerBody adds the fields for fault triggers and the message log.
 type peerBody struct {
-	Type string `json:"type"`
-	Term uint64 `json:"term"`
-	Pre  bool   `json:"pre,omitempty"`
-	Raft []byte `json:"raft"`
+	Type      string  `json:"type"`
+	Term      uint64  `json:"term"`
+	Pre       bool    `json:"pre,omitempty"`
+	Granted   *bool   `json:"granted,omitempty"`
+	LastIndex *uint64 `json:"last_index,omitempty"`
+	LastTerm  *uint64 `json:"last_term,omitempty"`
+	PrevIndex uint64  `json:"prev_index,omitempty"`
+	PrevTerm  uint64  `json:"prev_term,omitempty"`
+	Index     uint64  `json:"index,omitempty"`
+	Entries   int     `json:"entries,omitempty"`
+	Commit    uint64  `json:"commit,omitempty"`
+	payload
+}
+
+func bodyOf(message *raftpb.Message) peerBody {
+	messageType, index, logTerm := get(message.Type), get(message.Index), get(message.LogTerm)
+	body := peerBody{
+		Type: kind(message), Term: get(message.Term), Entries: len(message.Entries), Commit: get(message.Commit),
+		Pre: messageType == raftpb.MsgPreVote || messageType == raftpb.MsgPreVoteResp, payload: payload{marshal(message)},
+	}
+	switch messageType {
+	case raftpb.MsgVote, raftpb.MsgPreVote:
+		body.LastIndex, body.LastTerm = new(index), new(logTerm)
+	case raftpb.MsgVoteResp, raftpb.MsgPreVoteResp:
+		body.Granted = new(!get(message.Reject))
+	case raftpb.MsgApp:
+		body.PrevIndex, body.PrevTerm = index, logTerm
+	case raftpb.MsgSnap:
+		body.LastIndex, body.LastTerm = new(uint64), new(uint64)
+		*body.LastIndex, *body.LastTerm, _ = metadata(message.Snapshot)
+	default:
+		body.Index = index
+	}
+	return body
 }
 
 // Message implements ww.Handler.
 func (n *node) Message(_ string, body json.RawMessage) {
-	message := unmarshal(ww.Decode[peerBody](body).Raft, new(raftpb.Message))
+	message := unmarshal(ww.Decode[payload](body).Raft, new(raftpb.Message))
 	switch get(message.Type) {
 	case raftpb.MsgApp, raftpb.MsgAppResp, raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp:
 		n.steadyInput(get(message.Term), func() { n.step(message) })
@@ -47,10 +82,7 @@ func (n *node) send(message *raftpb.Message) {
 	}
 
 	n.events.sending(message)
-	n.Send(n.name(to), peerBody{
-		Type: kind(message), Term: get(message.Term), Raft: marshal(message),
-		Pre: messageType == raftpb.MsgPreVote || messageType == raftpb.MsgPreVoteResp,
-	})
+	n.Send(n.name(to), bodyOf(message))
 	if messageType == raftpb.MsgSnap {
 		// After this report the leader probes the follower, and so detects a lost snapshot.
 		n.After(n.randomDelay(ww.Milliseconds(n.Timing.Heartbeat)), func() {

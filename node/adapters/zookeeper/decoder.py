@@ -56,7 +56,7 @@ class Decoder:
                 follower.sends(packet)
             else:
                 follower.is_sent(packet)
-        return [{"type": "message", "kind": packet.kind, "bytes": packet.size} for packet in packets]
+        return [{"type": "message", "kind": it.kind, "bytes": it.size, "fields": {"zxid": hex(it.zxid)}} for it in packets]
 
 
 def main() -> None:

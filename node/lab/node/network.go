@@ -9,9 +9,9 @@ import (
 
 // rpc is a request if it has a method, and otherwise a reply.
 type rpc struct {
-	Call   uint64 `json:"call"`
-	Method string `json:"method"`
-	Data   []byte `json:"data"`
+	InReplyTo uint64 `json:"in_reply_to"`
+	Method    string `json:"method"`
+	Data      []byte `json:"_data"`
 }
 
 // network carries the solution's RPCs as whitewater's messages.
@@ -46,7 +46,7 @@ func (n *node) call(to int, method string, args, reply any) bool {
 	}
 	// The summary is for the reader of the message log.
 	body := solution.Summarize(args)
-	body["type"], body["call"], body["method"], body["data"] = solution.Kind(method, args), id, method, request
+	body["type"], body["msg_id"], body["method"], body["_data"] = solution.Kind(method, args), id, method, request
 	n.send(n.nodes[to], body)
 
 	limit := time.Duration(n.Options.RPCTimeoutMs) * time.Millisecond
@@ -57,7 +57,7 @@ func (n *node) call(to int, method string, args, reply any) bool {
 		solution.Decode(answer, reply)
 		return true
 	case <-timer.C:
-		n.complete(rpc{Call: id})
+		n.complete(rpc{InReplyTo: id})
 		return false
 	}
 }
@@ -72,13 +72,13 @@ func (n *node) complete(reply rpc) {
 
 	n.callsMutex.Lock()
 	defer n.callsMutex.Unlock()
-	if answered, isWaiting := n.calls[reply.Call]; isWaiting {
-		delete(n.calls, reply.Call)
+	if answered, isWaiting := n.calls[reply.InReplyTo]; isWaiting {
+		delete(n.calls, reply.InReplyTo)
 		answered <- reply.Data
 	}
 }
 
-func (n *node) answer(from, kind string, request rpc) {
+func (n *node) answer(from, kind string, id *uint64, request rpc) {
 	<-n.ready
 	if kind == solution.RequestVote {
 		// After a delay, the peer may be in a later term, and its vote could no longer be shown.
@@ -107,7 +107,7 @@ func (n *node) answer(from, kind string, request rpc) {
 		body["type"] = kind + "_reply"
 	}
 
-	body["call"], body["data"] = request.Call, solution.Encode(reply)
+	body["in_reply_to"], body["_data"] = id, solution.Encode(reply)
 	n.send(from, body)
 }
 

@@ -113,7 +113,7 @@ func (n *node) receive(line []byte) {
 		body.Client = message.Src
 		go n.serve(body.request, err == nil)
 	case body.Method != "":
-		go n.answer(message.Src, body.Type, body.rpc)
+		go n.answer(message.Src, body.Type, body.MsgID, body.rpc)
 	default:
 		n.complete(body.rpc)
 	}

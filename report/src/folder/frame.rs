@@ -64,5 +64,7 @@ fn nonce_of(page: &str) -> Option<&str> {
 }
 
 fn at_top(page: &str, markup: &str) -> String {
-    page.replacen("<body>", &format!("<body>{markup}"), 1)
+    let body = page.find("<body").and_then(|start| Some(start + page[start..].find('>')? + 1));
+    let (head, body) = page.split_at(body.unwrap_or(page.len()));
+    [head, markup, body].concat()
 }

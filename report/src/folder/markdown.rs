@@ -137,6 +137,23 @@ fn printable(text: &str) -> String {
     Vec::from_iter(text.split('\t').map(|part| truncate(part, usize::MAX))).join("\t")
 }
 
+/// Replaces a directory in the commands of a Markdown text, which are code spans.
+pub fn relocated(text: &str, former: &str, present: &str) -> String {
+    let move_word = |word: String| match word.strip_prefix(former) {
+        Some(rest) if rest.is_empty() || rest.starts_with('/') => format!("{present}{rest}"),
+        _ => word,
+    };
+    let move_span = |span: &str| {
+        let is_command = ["whitewater ", "cp "].iter().any(|it| span.starts_with(it));
+        let words = shlex::split(span).filter(|_| is_command && !former.is_empty())?;
+        let moved = Vec::from_iter(words.iter().cloned().map(move_word));
+        let line = shlex::try_join(moved.iter().map(String::as_str)).ok();
+        line.filter(|it| moved != words && !it.contains('`'))
+    };
+    Vec::from_iter(text.split('`').map(|it| move_span(it).unwrap_or_else(|| it.to_owned())))
+        .join("`")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -84,6 +84,8 @@ pub struct List {
     pub runs: Vec<Run>,
     /// The number of matching runs on all pages.
     pub count: u64,
+    /// The number of this page, and of all.
+    pub pages: (u64, u64),
     /// The URL of the previous page.
     pub previous: Option<String>,
     /// The URL of the next page.
@@ -94,7 +96,8 @@ impl ToHtml for List {
     fn append_html_to(&self, output: &mut maud::Output) {
         output.push(html! {
             h2 #(ID) { "Runs" }
-            form .search role="search" action=(self.address) {
+            // After Back, a browser would restore values that this list has not applied.
+            form .search role="search" autocomplete="off" action=(self.address) {
                 @for field in &self.fields { (field) }
                 @if let Some(sort) = &self.sort { input type="hidden" name="sort" value=(sort); }
                 button { "Search" }
@@ -109,6 +112,7 @@ impl ToHtml for List {
             }
             nav .pages aria-label="Pages" {
                 @if let Some(previous) = &self.previous { a href=(previous) rel="prev" { "previous page" } }
+                @if let (page, all @ 2..) = self.pages { span { "page " (page) " of " (all) } }
                 @if let Some(next) = &self.next { a href=(next) rel="next" { "next page" } }
             }
         });

@@ -10,6 +10,20 @@ use crate::shown::{Shown, truncate};
 const FAILURES_MAX: usize = 3;
 const FAILURE_CHARS: usize = 100;
 
+/// How far a soak has come.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum State {
+    /// It has reported recently.
+    Running,
+    /// It has not ended, and no longer reports.
+    Silent {
+        /// The time of its last report, in UTC.
+        since: String,
+    },
+    /// Its outcome is final.
+    Ended,
+}
+
 /// A soak in a list.
 #[derive(Clone, Debug)]
 pub struct Soak {
@@ -19,8 +33,8 @@ pub struct Soak {
     pub began: String,
     /// The outcome in its last report; `None` before the first.
     pub outcome: Option<String>,
-    /// Whether it had ended by that report.
-    pub has_ended: bool,
+    /// Whether that report is its last.
+    pub state: State,
     /// The number of its runs.
     pub runs: u64,
     /// The number of its runs with a violation.
@@ -42,6 +56,8 @@ pub struct Cause {
     pub status: String,
     /// Its rates in the last soaks.
     pub rates: Vec<String>,
+    /// The runs of each failure that has no row, and followed this one.
+    pub later: Vec<Link>,
     /// Its reports and its runs.
     pub links: Vec<Link>,
 }
@@ -87,6 +103,14 @@ pub struct SoakPage {
     pub soak: Soak,
     /// When it wrote its last report, in UTC; empty before the first.
     pub reported: String,
+    /// The time or the runs that it has left; empty unless it is running.
+    pub left: String,
+    /// What it has tested, as names and values.
+    pub tested: Vec<(String, String)>,
+    /// What it has not.
+    pub untested: Vec<String>,
+    /// The accepted failures that share one row of `causes`.
+    pub accepted: Vec<Cause>,
     /// Sentences that explain or qualify its outcome.
     pub remarks: Vec<String>,
     /// Its other pages.
@@ -108,34 +132,56 @@ impl SoakPage {
         let known = [
             ("began (UTC)", soak.began.clone()),
             ("last report (UTC)", self.reported.clone()),
-            ("runs", soak.runs.to_string()),
+            ("left", self.left.clone()),
+            (
+                if soak.state == State::Ended { "runs" } else { "runs until then" },
+                soak.runs.to_string(),
+            ),
             ("violations", soak.violations.to_string()),
         ];
         let body = html! {
             h1 { (outcome(soak)) " Soak " (Shown(&soak.link.name)) }
+            @if let State::Silent { since } = &soak.state {
+                p .warning { "It has not reported since " (Shown(since)) " UTC, so it was killed or it hangs. Its command resumes it." }
+            }
             @for remark in &self.remarks { p .warning { (Shown(remark)) } }
             (facts(&known))
             nav .pages aria-label="Reports" { @for link in &self.links { (link) } }
-            @if !self.causes.is_empty() { h2 { "Failures" } (self.causes()) }
+            @if !self.causes.is_empty() { h2 { "Failures" } (self.table("causes", &self.causes)) }
+            @if !self.accepted.is_empty() {
+                details { summary { "The accepted failures" } (self.table("accepted", &self.accepted)) }
+            }
+            @if !self.tested.is_empty() {
+                h2 { "Tested" }
+                (facts(&Vec::from_iter(self.tested.iter().map(|(name, value)| (name.as_str(), value.clone())))))
+            }
+            @if !self.untested.is_empty() {
+                h3 { "Not tested" } ul .untested { @for line in &self.untested { li { (Shown(line)) } } }
+            }
             (in_progress(&self.in_progress))
             @if let Some(runs) = &self.runs { (runs) }
         };
         Content::new(&soak.link.name, body)
     }
 
-    fn causes(&self) -> Html {
+    fn table(&self, id: &str, causes: &[Cause]) -> Html {
         let compared = if self.has_base { "compared with the base" } else { "since earlier soaks" };
         html! {
-            table #causes .labelled {
+            table #(id) .causes .labelled {
                 thead { tr { @for name in ["failure", "symptom", "runs", compared, "failure rate", "reports"] { th { (name) } } } }
                 tbody {
-                    @for cause in &self.causes {
+                    @for cause in causes {
                         tr {
                             td .long { strong { (Shown(&cause.failure)) } }
-                            td .long { (Shown(&cause.symptom)) }
+                            td .long {
+                                (Shown(&cause.symptom))
+                                @if !cause.later.is_empty() {
+                                    details { summary { "Runs with its later failures" } @for link in &cause.later { div { (link) } } }
+                                }
+                            }
                             td data-label="runs" { (Shown(&cause.runs)) }
-                            td { (Shown(&cause.status)) }
-                            td { @for line in &cause.rates { div { (Shown(line)) } } }
+                            td .news[["new", "back"].iter().any(|it| cause.status.starts_with(it))] { (Shown(&cause.status)) }
+                            td data-label=[(!cause.rates.is_empty()).then_some("rate")] { @for line in &cause.rates { div { (Shown(line)) } } }
                             td .links { @for link in &cause.links { (link) } }
                         }
                     }
@@ -146,10 +192,14 @@ impl SoakPage {
 }
 
 fn outcome(soak: &Soak) -> Html {
-    html! {
-        (badge(soak.outcome.as_deref().unwrap_or("no report")))
-        @if soak.outcome.is_some() && !soak.has_ended { " " span .hint { "so far" } }
-    }
+    let outcome = soak.outcome.as_deref().unwrap_or_default();
+    let state = match soak.state {
+        State::Running => "running",
+        State::Silent { .. } => "unfinished",
+        State::Ended => return badge(outcome),
+    };
+    // Only a failure is certain before the end.
+    html! { (badge(state)) @if outcome == "failed" { " " (badge(outcome)) } }
 }
 
 fn table(soaks: &[Soak]) -> Html {

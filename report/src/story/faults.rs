@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use results::checkpoints::Lengths;
 use results::fault_group::Group;
 use results::fault_log::{FaultParams, read_fault_log};
 use results::link::Link;
@@ -48,20 +49,25 @@ struct Candidate<'a> {
     lost_writes: Vec<String>,
 }
 
-/// The faults that are told, and the number of other ones before the finding.
+/// Whether the fault log may lack some.
+pub(super) fn are_unknown(records: &Records<'_>) -> bool {
+    let Ok(log) = read_fault_log(&records.run.faults()) else { return true };
+    let lengths = Lengths::read(records.run).ok().flatten();
+    log.torn_line.is_some()
+        || log.records.is_empty() && records.manifest.times.first_fault.is_some()
+        || lengths
+            .is_some_and(|it| it.shortened(records.run).iter().any(|it| it.name == "faults.jsonl"))
+}
+
+/// The faults that are told, and the number of other ones before `origin`.
 pub(super) fn chosen(
     records: &Records<'_>,
     scope: &Scope,
+    origin: u64,
     elections: &[Election<'_>],
     cited: &Cited,
-) -> (Vec<Step>, Option<usize>) {
-    let Ok(log) = read_fault_log(&records.run.faults()).map(|it| it.records) else {
-        return (Vec::new(), None);
-    };
-    if log.is_empty() && records.manifest.times.first_fault.is_some() {
-        return (Vec::new(), None);
-    }
-
+) -> (Vec<Step>, usize) {
+    let log = read_fault_log(&records.run.faults()).map_or_default(|it| it.records);
     let mut events: BTreeMap<u64, Vec<&FaultEvent>> = BTreeMap::new();
     log.iter().for_each(|it| events.entry(it.id).or_default().push(it));
 
@@ -114,7 +120,9 @@ pub(super) fn chosen(
         };
         told.extend(is_told.then_some(candidate));
     }
-    (told.iter().map(|it| it.step(records)).collect(), Some(all.len() - told.len()))
+    let others = all.iter().filter(|it| it.from <= origin).count();
+    let others = others - told.iter().filter(|it| it.from <= origin).count();
+    (told.iter().map(|it| it.step(records)).collect(), others)
 }
 
 impl<'a> Candidate<'a> {

@@ -37,14 +37,9 @@ pub(super) fn elections<'a>(records: &Records<'a>) -> Vec<Election<'a>> {
     elections.collect()
 }
 
-/// The last elections of an interval. That of the last cited term is included even if it comes later,
-/// because a wrong vote is evidence before it has elected anyone.
+/// The last elections of an interval.
 pub(super) fn steps(all: &[Election<'_>], times: RangeInclusive<u64>, cited: &Cited) -> Vec<Step> {
-    let outcome = all.iter().find(|it| Some(it.term) == cited.last_term());
-    let is_outcome = |it: &Election<'_>| {
-        it.time > *times.end() && outcome.is_some_and(|own| own.time == it.time)
-    };
-    let told = all.iter().filter(|it| times.contains(&it.time) || is_outcome(it));
+    let told = all.iter().filter(|it| times.contains(&it.time));
     let told = Vec::from_iter(told.filter(|it| !cited.has_election(it.node, it.term)));
 
     let step = |Election { time, node, term, previous }: &Election<'_>| {

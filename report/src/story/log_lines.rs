@@ -95,7 +95,8 @@ pub(super) fn before(records: &Records<'_>, scope: &Scope) -> Option<Step> {
         return None;
     }
 
-    let times = scope.begin.saturating_sub(CLOSE_NS)..=scope.end.saturating_add(CLOSE_NS);
+    let end = scope.end.saturating_add(CLOSE_NS).min(subject.time);
+    let times = scope.begin.saturating_sub(CLOSE_NS)..=end;
     let is_clue = |it: &LogLine| {
         let is_near = times.contains(&it.time) && scope.has(it.node.as_str());
         it.severity == Severity::Error && it.count <= RARE_MAX && is_near

@@ -7,6 +7,7 @@
 mod faults;
 mod leaders;
 pub mod log_lines;
+mod messages;
 mod operations;
 mod outage;
 mod traces;
@@ -19,6 +20,7 @@ use results::timeline::Subject;
 use results::{Check, RunDir, RunManifest};
 use serde::Serialize;
 
+pub(crate) use self::messages::Received;
 use crate::activity::{self, Activity};
 use crate::meaning::{headline, meaning};
 use crate::shown::truncate;
@@ -45,6 +47,10 @@ pub struct Story {
     pub other_faults: Option<usize>,
     /// When it first showed, in nanoseconds of the run.
     pub time: Option<u64>,
+    /// Whether the run's fault log is missing or truncated.
+    are_faults_unknown: bool,
+    /// For a crash, the node's last message.
+    pub(crate) before_exit: Option<Received>,
 }
 
 /// One sentence of a story.
@@ -175,7 +181,10 @@ impl Story {
             story.wording.quotation = quotation(&named);
         }
 
-        (story.steps, story.other_faults, story.time) = records.steps();
+        let last_message;
+        (story.before_exit, last_message) = messages::before_exit(&records).unzip();
+        (story.steps, story.other_faults, story.time) = records.steps(last_message);
+        story.are_faults_unknown = faults::are_unknown(&records);
         let quotes = Vec::from_iter(records.evidence.records().iter().map(|it| it.text.as_str()));
         for step in story.steps.iter_mut().filter(|_| !manifest.services.is_empty()) {
             step.text = manifest.name_services(&step.text, &quotes);
@@ -185,6 +194,11 @@ impl Story {
 
     /// The number of faults that the steps omit, as a sentence.
     pub fn omission(&self) -> Option<String> {
+        if self.are_faults_unknown {
+            return Some(
+                "The faults are unknown, because faults.jsonl is not complete.".to_owned(),
+            );
+        }
         let other = if self.steps.iter().any(|it| it.fault.is_some()) { " other" } else { "" };
         match self.other_faults? {
             0 if other.is_empty() => Some("No fault had taken effect.".to_owned()),
@@ -211,7 +225,7 @@ fn quotation(check: &Check) -> Vec<String> {
 
 impl Records<'_> {
     /// The steps, the number of faults that they omit, and the time of the wrong step or first symptom.
-    fn steps(&self) -> (Vec<Step>, Option<usize>, Option<u64>) {
+    fn steps(&self, last_message: Option<Step>) -> (Vec<Step>, Option<usize>, Option<u64>) {
         let cited = traces::Cited::read(self);
         let mut steps = cited.steps(self);
         steps.extend(self.record());
@@ -230,30 +244,28 @@ impl Records<'_> {
             return (steps, None, None);
         };
 
-        // A later success completes the evidence, whereas later failures only repeat it.
-        let successes = steps.iter().filter(|it| it.is_evidence);
-        let end = successes.filter_map(|it| it.call.as_ref()?.answered).fold(onset, u64::max);
-        let end = end.max(restart.unwrap_or(0));
+        // Later evidence only witnesses the anomaly, so nothing after the onset has led to it.
+        let end = onset.max(restart.unwrap_or(0));
+        let origin = self.evidence.wrong_step.as_ref().map_or(onset, |it| it.time_ns);
         let begin = steps.iter().map(Step::start).fold(onset, u64::min);
         let moments = steps.iter().filter(|it| it.is_evidence).map(|it| it.time);
         let mut scope = Scope { nodes, begin, end, moments: moments.chain([end]).collect() };
 
         let entries = cited.lead_up(self, &scope);
         scope.begin = entries.iter().map(Step::start).fold(begin, u64::min);
-        steps.extend(entries);
+        steps.extend(entries.into_iter().chain(last_message));
         steps.extend(operations::lead_up(self, &scope, &steps));
         steps.extend(log_lines::before(self, &scope));
 
         let all = leaders::elections(self);
-        let (faults, other_faults) = faults::chosen(self, &scope, &all, &cited);
+        let (faults, other_faults) = faults::chosen(self, &scope, origin, &all, &cited);
         let since = faults.iter().map(|it| it.time).fold(scope.begin, u64::min);
         let elections = leaders::steps(&all, since..=scope.end, &cited);
 
         // A fault that is simultaneous with a step was triggered by it.
         let mut steps = Vec::from_iter(elections.into_iter().chain(steps).chain(faults));
         steps.sort_by_key(|it| (it.time, it.fault.is_some(), it.is_evidence));
-        let origin = self.evidence.wrong_step.as_ref().map_or(onset, |it| it.time_ns);
-        (steps, other_faults, Some(origin))
+        (steps, Some(other_faults), Some(origin))
     }
 
     /// The exit, the alarm or the failed assertion that is the finding.

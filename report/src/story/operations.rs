@@ -29,11 +29,11 @@ pub(super) fn cited(records: &Records<'_>) -> Vec<Step> {
     let is_stale_read = evidence.anomaly.as_deref() == Some("stale-read");
     let most = if is_stale_read { STALE_READ_MAX } else { CITED_MAX };
 
-    // Of too many, the first to go are those that only witness an anomaly among earlier ones, and
-    // then those without a result.
+    // Some only witness an anomaly among earlier ones. Of too many, those without a result go too.
     let is_early = |it: &&Op| if it.is_ok() { it.end() } else { it.invoked } <= subject.onset;
-    for is_kept in [&is_early as &dyn Fn(&&Op) -> bool, &|it| it.is_ok() || it.has_failed()] {
-        if all.len() > most && all.iter().filter(|it| it.is_ok() && is_kept(it)).count() > 1 {
+    let has_result = |it: &&Op| it.is_ok() || it.has_failed();
+    for (is_kept, limit) in [(&is_early as &dyn Fn(&&Op) -> bool, 0), (&has_result, most)] {
+        if all.len() > limit && all.iter().filter(|it| it.is_ok() && is_kept(it)).count() > 1 {
             all.retain(is_kept);
         }
     }

@@ -117,11 +117,6 @@ impl Cited {
         self.witnesses.iter().map(|it| &it.event).filter(move |it| it.node == node)
     }
 
-    /// The term of the last cited event.
-    pub fn last_term(&self) -> Option<u64> {
-        self.witnesses.last()?.event.term
-    }
-
     /// Whether this election is itself a cited event.
     pub fn has_election(&self, node: &str, term: u64) -> bool {
         self.of_node(node).any(|it| it.is("leader") && it.term == Some(term))

@@ -220,7 +220,10 @@ fn the_page_opens_on_the_finding_of_its_fragment() {
             .checks
             .push(Check::new(name, CheckVerdict::Violation, "n1 exited").with_evidence(exit));
     }
-    let page = page_of(dir.path(), &report::of_run(&run, &verdict, &[], &[], &never()).unwrap());
+    let page = page_of(
+        dir.path(),
+        &report::of_run(&run, &verdict, &[], &report::Commands::default(), &never()).unwrap(),
+    );
 
     audit::open(&mut browser, &page);
     assert_eq!(texts(&mut browser, ".labels .flag"), ["finding at 0.050 s"]);
@@ -263,7 +266,7 @@ fn a_selected_operation_leads_to_the_logs_and_messages_of_its_time() {
     press(&mut browser, ". . . . . . . .");
     assert!(!texts(&mut browser, ".details button").contains(&"Messages".to_owned()));
     let command = texts(&mut browser, ".details .command").concat();
-    assert!(command.starts_with("whitewater logs tests/run --from "), "{command}");
+    assert!(command.starts_with("whitewater logs RUN --from "), "{command}");
 
     browser.call(
         "Browser.grantPermissions",

@@ -96,15 +96,23 @@ fn set_scheme(browser: &mut Browser, scheme: &str) {
 
 /// Saves the page from its top to the end of its timeline.
 fn save_screenshot(browser: &mut Browser, name: &str) {
-    use base64::Engine as _;
-
-    let Some(directory) = std::env::var_os(SCREENSHOTS) else { return };
     let clip: Json = browser.eval(
         "({x: 0, y: 0, scale: 1, width: innerWidth,
            height: scrollY + document.querySelector('#whole').getBoundingClientRect().bottom + 8})",
     );
-    let shot = browser
-        .call("Page.captureScreenshot", json!({"clip": clip, "captureBeyondViewport": true}));
+    save(browser, name, json!({"clip": clip, "captureBeyondViewport": true}));
+}
+
+/// Saves what is on the screen.
+pub fn save_view(browser: &mut Browser, name: &str) {
+    save(browser, name, json!({}));
+}
+
+fn save(browser: &mut Browser, name: &str, area: Json) {
+    use base64::Engine as _;
+
+    let Some(directory) = std::env::var_os(SCREENSHOTS) else { return };
+    let shot = browser.call("Page.captureScreenshot", area);
     let png = base64::engine::general_purpose::STANDARD.decode(shot["data"].as_str().unwrap());
     std::fs::write(Path::new(&directory).join(name), png.unwrap()).unwrap();
 }

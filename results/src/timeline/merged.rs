@@ -1,5 +1,5 @@
-//! Node logs, traces, faults and operations as one stream in run time: a k-way merge of their
-//! files.
+//! Node logs, traces, messages, faults and operations as one stream in run time: a k-way merge of
+//! their files.
 
 use std::fmt::Write as _;
 use std::ops::RangeInclusive;
@@ -11,9 +11,10 @@ use serde_json::Value as Json;
 use super::{effective_faults, push_faults, text};
 use crate::calls::ApiCalls;
 use crate::marks::{RunTimes, UNKNOWN};
+use crate::message_log::{self, Message, Messages};
 use crate::ops::{self, Event, Op, Phase};
 use crate::run_dir::traced_incarnations;
-use crate::{FaultEvent, FaultOp, RunDir};
+use crate::{FaultEvent, RunDir, RunManifest};
 
 /// The history is read from this long before the interval, because a completion takes its client
 /// and keys from its invocation.
@@ -31,6 +32,8 @@ pub enum Kind {
     Op,
     /// A trace event.
     Trace,
+    /// A message, at the time at which it was sent.
+    Message,
     /// The start or exit of an incarnation.
     Process,
     /// The output of a print statement in a replay.
@@ -40,7 +43,7 @@ pub enum Kind {
 impl Kind {
     /// All kinds.
     pub const ALL: &[Kind] =
-        &[Kind::Log, Kind::Fault, Kind::Op, Kind::Trace, Kind::Process, Kind::Print];
+        &[Kind::Log, Kind::Fault, Kind::Op, Kind::Trace, Kind::Message, Kind::Process, Kind::Print];
 
     /// Its name in flags and output.
     pub fn name(self) -> &'static str {
@@ -49,6 +52,7 @@ impl Kind {
             Kind::Fault => "fault",
             Kind::Op => "op",
             Kind::Trace => "trace",
+            Kind::Message => "message",
             Kind::Process => "process",
             Kind::Print => "print",
         }
@@ -68,16 +72,20 @@ pub struct Entry {
     pub node: Option<NodeId>,
     /// The log line, or a description. Not escaped.
     pub text: String,
-    /// The operation's or trace event's record.
+    /// The record of the operation, trace event or message.
     #[serde(skip_serializing_if = "Json::is_null")]
     pub record: Json,
+    /// The history's line of an operation's invocation.
+    #[serde(skip)]
+    pub line: Option<u64>,
 }
 
 impl Entry {
     /// An entry without a record.
     pub fn new(time: u64, kind: Kind, node: Option<&NodeId>, text: String) -> Entry {
         let time = (time != UNKNOWN).then_some(time);
-        Entry { time, approximate: false, kind, node: node.cloned(), text, record: Json::Null }
+        let (node, record) = (node.cloned(), Json::Null);
+        Entry { time, approximate: false, kind, node, text, record, line: None }
     }
 }
 
@@ -86,7 +94,7 @@ impl Entry {
 pub struct Filter {
     /// The interval. Lines of unknown time are included if it ends at `u64::MAX`.
     pub times: RangeInclusive<u64>,
-    /// The nodes. Does not apply to faults.
+    /// The nodes. Does not apply to faults. A message must be between them, or else of the only one.
     pub nodes: Vec<NodeId>,
     /// The kinds.
     pub kinds: Vec<Kind>,
@@ -119,8 +127,7 @@ pub fn entries_with<'a>(
     filter: &'a Filter,
     more: Vec<Entry>,
 ) -> impl Iterator<Item = Entry> + 'a {
-    let (heals, faults): (Vec<_>, Vec<_>) =
-        effective_faults(run, clock).into_iter().partition(|event| event.op == FaultOp::Heal);
+    let (heals, faults) = super::split_heals(effective_faults(run, clock));
     // The order of the sources breaks ties.
     let mut sources = vec![(Kind::Fault, of_faults(&heals))];
     sources.extend(filter.nodes.iter().map(|node| (Kind::Process, of_process(clock, node, false))));
@@ -130,6 +137,9 @@ pub fn entries_with<'a>(
         sources.push((Kind::Log, of_log(run, clock, node, filter)));
     }
     sources.push((Kind::Op, of_history(run, filter)));
+    if filter.kinds.contains(&Kind::Message) {
+        sources.push((Kind::Message, of_messages(run, filter)));
+    }
     sources.push((Kind::Fault, of_faults(&faults)));
     sources.extend(filter.nodes.iter().map(|node| (Kind::Process, of_process(clock, node, true))));
     if filter.kinds.contains(&Kind::Fault) {
@@ -197,6 +207,30 @@ fn of_traces<'a>(
     }))
 }
 
+/// The messages of clients are left out if their operations are shown.
+fn of_messages<'a>(run: &'a RunDir, filter: &'a Filter) -> Source<'a> {
+    let nodes = RunManifest::read(&run.manifest()).map_or_default(|it| it.nodes);
+    let is_selected = move |Message { record, .. }: &Message| {
+        let ends = [&record.src, &record.dest];
+        let count = |among: &[NodeId]| {
+            ends.iter().filter(|end| among.iter().any(|it| it.as_str() == **end)).count()
+        };
+        match count(&nodes) {
+            2 => count(&filter.nodes) >= filter.nodes.len().min(2),
+            _ => count(&filter.nodes) > 0 && !filter.kinds.contains(&Kind::Op),
+        }
+    };
+
+    let since = filter.times.start().saturating_sub(message_log::LOOK_BACK_NS);
+    let all = Messages::read(run, *filter.times.end(), move |it| it.time >= since);
+    Box::new(all.filter(is_selected).map(|message| {
+        let (record, sender) = (&message.record, message.record.src.as_str().into());
+        let entry = Entry::new(record.time, Kind::Message, Some(&sender), message.to_string());
+        let text = serde_json::to_string(record).expect("a record has string keys");
+        Entry { record: text.parse().unwrap_or_default(), ..entry }
+    }))
+}
+
 fn of_history<'a>(run: &RunDir, filter: &'a Filter) -> Source<'a> {
     let is_selected = |op: &Op| {
         op.node.as_ref().is_none_or(|node| filter.nodes.contains(node))
@@ -207,6 +241,7 @@ fn of_history<'a>(run: &RunDir, filter: &'a Filter) -> Source<'a> {
     let events = ops::events(run, &filter.times, LOOK_BACK_NS);
     Box::new(events.filter(move |event| is_selected(&event.op)).map(|event| Entry {
         record: event.record(),
+        line: Some(event.op.line),
         ..Entry::new(event.time, Kind::Op, event.op.node.as_ref(), describe(&event))
     }))
 }

@@ -12,6 +12,7 @@ use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use protocol::framing::{FrameDecoder, Framing};
+use results::message_log::Fields;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, watch};
 
@@ -605,21 +606,24 @@ impl Flow {
     }
 
     fn record(&mut self, message: &[u8], number: u64, now_ns: u64) -> MessageRecord {
+        let body = body_of(message, self.link.framing).filter(|_| self.pending.sink.is_some());
         MessageRecord {
             time_ns: now_ns,
             delivered_ns: None,
+            repeated_ns: None,
             src: self.link.link.from.clone(),
             dest: self.link.link.to.clone(),
             number,
             bytes: message.len(),
-            kind: if self.pending.sink.is_some() { self.kind(message) } else { None },
+            kind: body.and_then(|it| self.kind(it)),
+            fields: body.and_then(Fields::of_message),
             fate: MessageFate::Passed,
             fault: None,
         }
     }
 
     fn kind(&mut self, message: &[u8]) -> Option<Arc<str>> {
-        let kind = kind_of(message, self.link.framing)?;
+        let kind = message_kind(message)?;
         if let Some(known) = self.kinds.iter().find(|known| known.as_ref() == kind) {
             return Some(Arc::clone(known));
         }
@@ -632,9 +636,13 @@ impl Flow {
 }
 
 fn kind_of(frame: &[u8], framing: Framing) -> Option<&str> {
+    message_kind(body_of(frame, framing)?)
+}
+
+fn body_of(frame: &[u8], framing: Framing) -> Option<&[u8]> {
     match framing {
-        Framing::LengthPrefix => message_kind(frame.get(4..)?),
-        Framing::Lines => message_kind(frame),
+        Framing::LengthPrefix => frame.get(4..),
+        Framing::Lines => Some(frame),
         Framing::Opaque => None,
     }
 }

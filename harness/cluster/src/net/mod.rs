@@ -58,9 +58,9 @@ pub use counters::FaultCounters;
 pub use effect::{DelayShape, Delivery, Effect, FaultId, Link, TcpEffect};
 pub use network::{Namespaces, NetError, Network, NetworkConfig, Placement};
 pub use ports::{Port, Ports, Protocol};
-pub use record::{MessageFate, MessageRecord, message_kind};
+pub use record::{Decision, MessageFate, MessageRecord, message_kind};
 pub use route::DirectRoute;
-pub use router::{Arrival, Decision, DrawKey, Endpoint, Latency, Payload, Router, RouterConfig};
+pub use router::{Arrival, DrawKey, Endpoint, Latency, Payload, Router, RouterConfig};
 #[cfg(target_arch = "x86_64")]
 pub use shaper::{Piece, Shaper};
 pub use shared::FramingBreach;

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use protocol::NodeId;
+use results::message_log::Fields;
 
 use super::effect::FaultId;
 use super::limits;
@@ -15,6 +16,8 @@ pub struct MessageRecord {
     pub time_ns: u64,
     /// When it was forwarded to its receiver; `None`: never.
     pub delivered_ns: Option<u64>,
+    /// When a copy arrives, if that is known.
+    pub repeated_ns: Option<u64>,
     pub src: NodeId,
     pub dest: NodeId,
     /// Its number on this link, from 0; random decisions are keyed by it.
@@ -23,6 +26,7 @@ pub struct MessageRecord {
     pub bytes: usize,
     /// The `"type"` of a JSON message, if it has one.
     pub kind: Option<Arc<str>>,
+    pub fields: Option<Fields>,
     pub fate: MessageFate,
     /// The fault that caused this fate.
     pub fault: Option<FaultId>,
@@ -122,6 +126,42 @@ fn skip_space(text: &[u8], mut at: usize) -> usize {
         at += 1;
     }
     at
+}
+
+/// The router's decision about a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Decision {
+    /// The message's number on its link, counted from 0.
+    pub number: u64,
+    pub fate: MessageFate,
+    /// The fault that caused this fate, if any.
+    pub fault: Option<FaultId>,
+    /// The number of deliveries.
+    pub copies: usize,
+    /// The time of the first delivery; `None` if it is dropped or held.
+    pub arrives_ns: Option<u64>,
+    /// The time of the last copy's delivery.
+    pub repeats_ns: Option<u64>,
+}
+
+impl Decision {
+    /// The log record of a message with this fate, without its content and size.
+    pub fn record(&self, time_ns: u64, src: NodeId, dest: NodeId) -> MessageRecord {
+        let Decision { number, fate, fault, arrives_ns: delivered_ns, .. } = *self;
+        MessageRecord {
+            time_ns,
+            delivered_ns,
+            repeated_ns: self.repeats_ns,
+            src,
+            dest,
+            number,
+            bytes: 0,
+            kind: None,
+            fields: None,
+            fate,
+            fault,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ use super::counters::FaultCounters;
 use super::effect::{Delivery, FaultId, Link};
 use super::limits::{WITHHELD_BYTES_MAX, WITHHELD_MESSAGES_MAX};
 use super::mitm::Mitm;
-use super::record::{MessageFate, MessageRecord};
+use super::record::{Decision, MessageFate};
 use super::rule::{CompiledRules, Fate};
 use super::table::{LinkTable, TableError};
 
@@ -133,38 +133,6 @@ pub struct Arrival<M> {
     pub from: Endpoint,
     pub to: Endpoint,
     pub message: M,
-}
-
-/// The router's decision about a message.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Decision {
-    /// The message's number on its link, counted from 0.
-    pub number: u64,
-    pub fate: MessageFate,
-    /// The fault that caused this fate, if any.
-    pub fault: Option<FaultId>,
-    /// The number of deliveries.
-    pub copies: usize,
-    /// The time of the first delivery; `None` if it is dropped or held.
-    pub arrives_ns: Option<u64>,
-}
-
-impl Decision {
-    /// The log record of a message with this fate, without its kind and size.
-    pub fn record(&self, time_ns: u64, src: NodeId, dest: NodeId) -> MessageRecord {
-        let Decision { number, fate, fault, arrives_ns: delivered_ns, .. } = *self;
-        MessageRecord {
-            time_ns,
-            delivered_ns,
-            src,
-            dest,
-            number,
-            bytes: 0,
-            kind: None,
-            fate,
-            fault,
-        }
-    }
 }
 
 /// Decides the fate and arrival time of every message of a run.
@@ -380,7 +348,14 @@ impl<M: Payload + Clone> Router<M> {
             let at_ns = self.arrival(from, to, number, now_ns, now_ns);
             out.push(Arrival { at_ns, from, to, message });
             let fate = MessageFate::Passed;
-            return Decision { number, fate, fault: None, arrives_ns: Some(at_ns), copies: 1 };
+            return Decision {
+                number,
+                fate,
+                fault: None,
+                arrives_ns: Some(at_ns),
+                repeats_ns: None,
+                copies: 1,
+            };
         };
 
         let fate = match (rules.cut_by(), delivery) {
@@ -403,7 +378,14 @@ impl<M: Payload + Clone> Router<M> {
             Fate::Drop { fault } => {
                 self.counters.entry(fault).or_default().messages_dropped += 1;
                 let fate = MessageFate::Dropped;
-                Decision { number, fate, fault: Some(fault), arrives_ns: None, copies: 0 }
+                Decision {
+                    number,
+                    fate,
+                    fault: Some(fault),
+                    arrives_ns: None,
+                    repeats_ns: None,
+                    copies: 0,
+                }
             }
 
             Fate::Hold { fault } => {
@@ -424,7 +406,14 @@ impl<M: Payload + Clone> Router<M> {
                     self.limit_withheld(now_ns, out);
                 }
                 let fate = MessageFate::Held;
-                Decision { number, fate, fault: Some(fault), arrives_ns: None, copies: 0 }
+                Decision {
+                    number,
+                    fate,
+                    fault: Some(fault),
+                    arrives_ns: None,
+                    repeats_ns: None,
+                    copies: 0,
+                }
             }
 
             Fate::Deliver { delay, overtaken, duplicate, replay } => {
@@ -447,7 +436,7 @@ impl<M: Payload + Clone> Router<M> {
                     None => self.arrival(from, to, number, now_ns, leaves_ns),
                 };
 
-                let mut copies = 1;
+                let (mut copies, mut repeats_ns) = (1, None);
                 if let Some(fault) = duplicate
                     && self.link(from, to).duplicates.admit(now_ns)
                 {
@@ -456,7 +445,7 @@ impl<M: Payload + Clone> Router<M> {
                     let later = self.unordered_arrival(from, to, number, 1, at_ns);
                     let message = message.clone();
                     out.push(Arrival { at_ns: later, from, to, message });
-                    copies += 1;
+                    (copies, repeats_ns) = (copies + 1, Some(later));
                 }
                 if let Some((until_ns, fault)) = replay {
                     self.counters.entry(fault).or_default().messages_replayed += 1;
@@ -464,12 +453,12 @@ impl<M: Payload + Clone> Router<M> {
                     let later = self.unordered_arrival(from, to, number, 2, at_ns.max(until_ns));
                     let message = message.clone();
                     out.push(Arrival { at_ns: later, from, to, message });
-                    copies += 1;
+                    (copies, repeats_ns) = (copies + 1, Some(later));
                 }
 
                 out.push(Arrival { at_ns, from, to, message });
                 let (fate, fault) = decided;
-                Decision { number, fate, fault, arrives_ns: Some(at_ns), copies }
+                Decision { number, fate, fault, arrives_ns: Some(at_ns), repeats_ns, copies }
             }
         }
     }

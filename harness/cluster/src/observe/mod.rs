@@ -19,5 +19,5 @@ pub mod state_text;
 mod tests;
 mod traces;
 
-pub use observer::{Decoded, Observer, Settings};
+pub use observer::{Decoded, DecodedMessage, Observer, Settings};
 pub use record::{Base64, CLIENT, Direction, Record};

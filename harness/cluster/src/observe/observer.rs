@@ -19,6 +19,7 @@ use std::time::Instant;
 
 use protocol::NodeId;
 use protocol::state::StateLine;
+use results::message_log::Fields;
 use results::observers::{Durability, Observed, PatternMatches};
 use results::{Error, RunDir};
 use serde_json::{Map, Value as Json, json};
@@ -52,7 +53,14 @@ pub struct Settings {
 }
 
 /// The kinds and sizes of the messages that end in a segment. Set by the next [`Observer::sync`].
-pub type Decoded = Arc<OnceLock<Vec<(Arc<str>, usize)>>>;
+pub type Decoded = Arc<OnceLock<Vec<DecodedMessage>>>;
+
+#[derive(Debug, PartialEq, Eq)]
+pub struct DecodedMessage {
+    pub kind: Arc<str>,
+    pub bytes: usize,
+    pub fields: Option<Fields>,
+}
 
 /// Input that waits for the next sync.
 enum Pending {
@@ -488,8 +496,10 @@ impl Observer {
                     self.missing.events &= !self.state.supplies.contains_key(name);
                     self.emit(time, is_armed, event)?;
                 }
-                Output::Message { kind, bytes } if decoded.is_some() => {
-                    messages.push((kind.into(), bytes))
+                Output::Message { kind, bytes, fields } if decoded.is_some() => {
+                    let fields =
+                        fields.and_then(|it| Fields::of_object(&Json::from(it).to_string()));
+                    messages.push(DecodedMessage { kind: kind.into(), bytes, fields })
                 }
                 _ => {
                     return Err(
@@ -593,9 +603,10 @@ impl Observer {
         while let Some((decoded, segment)) = self.segments.front()
             && let Some(messages) = decoded.get()
         {
-            records.extend(messages.iter().map(|(kind, bytes)| MessageRecord {
-                kind: Some(Arc::clone(kind)),
-                bytes: *bytes,
+            records.extend(messages.iter().map(|it| MessageRecord {
+                kind: Some(Arc::clone(&it.kind)),
+                bytes: it.bytes,
+                fields: it.fields.clone(),
                 ..segment.clone()
             }));
             self.segments.pop_front();

@@ -126,8 +126,20 @@ pub(super) enum Output {
         kind: String,
         #[serde(default)]
         bytes: usize,
+        fields: Option<Map<String, Json>>,
     },
     Error {
         what: String,
     },
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_fields_of_a_message_may_be_null() {
+        let message = r#"{"type": "message", "kind": "PING", "fields": null}"#;
+        assert!(matches!(serde_json::from_str(message), Ok(Output::Message { fields: None, .. })));
+    }
 }

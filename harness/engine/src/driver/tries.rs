@@ -194,7 +194,7 @@ mod tests {
     fn decision(copies: usize) -> Decision {
         let fate = if copies == 0 { MessageFate::Dropped } else { MessageFate::Passed };
         let arrives_ns = (copies > 0).then_some(5);
-        Decision { number: 0, fate, fault: None, copies, arrives_ns }
+        Decision { number: 0, fate, fault: None, copies, arrives_ns, repeats_ns: None }
     }
 
     /// The `sent` flag of an `AttemptEnded` event; `None` if there is no event.

@@ -113,17 +113,21 @@ fn places(operation: &Operation) -> Vec<u64> {
 pub fn of_violation(violation: &Violation, anomaly: &str, entries: &Entries) -> Finding {
     let key = violation.key.as_ref().map_or_default(|key| format!("key {key}: "));
     let reason = format!("{key}{}", violation.why);
-    let mut evidence = Evidence::of_operations(&violation.operations);
-    evidence.add_notes(violation.operations.iter().map(|it| entries.get(&it.invoked.line)));
+    let mut operations = Vec::from_iter(violation.operations.iter().chain(&violation.failed_write));
+    operations.sort_by_key(|it| it.invoked);
+    let operations = || operations.iter().copied();
+
+    let mut evidence = Evidence::of_operations(operations());
+    evidence.add_notes(operations().map(|it| entries.get(&it.invoked.line)));
     evidence.key = violation.key.as_ref().map(ToString::to_string);
     evidence.why = Some(violation.why.clone());
     evidence.implies = Some(violation.implies.clone());
     evidence.method = Some(violation.method.name().to_owned());
-    evidence.order = Some(violation.operations.iter().map(places).collect());
+    evidence.order = Some(operations().map(places).collect());
     // The operation that completes at `cut`, the end of the counterexample, is the one that cannot
     // be linearized.
     let ends_there = |operation: &Operation| operation.completed == Some(violation.cut);
-    evidence.marked = violation.operations.iter().position(ends_there);
+    evidence.marked = operations().position(ends_there);
     evidence.anomaly = Some(anomaly.to_owned());
     Finding { onset_line: Some(violation.cut.line), ..Finding::of_anomaly(CHECK, reason, evidence) }
 }

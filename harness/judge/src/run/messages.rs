@@ -41,17 +41,7 @@ mod tests {
         let run = RunDir::create(temp.path(), 0, || 1).unwrap();
         let mut log = MessageLogWriter::create(&run.messages()).unwrap();
         for (src, dest) in [("c1", "n1"), ("n1", "n2"), ("n2", "n1"), ("n1", "n3"), ("n1", "c1")] {
-            let record = MessageRecord {
-                time: 1,
-                src: src.into(),
-                dest: dest.into(),
-                kind: "read".into(),
-                fate: Fate::Delivered,
-                fault: None,
-                bytes: 1,
-                number: None,
-            };
-            log.write(&record).unwrap();
+            log.write(&MessageRecord::new(1, src, dest, "read", Fate::Delivered)).unwrap();
         }
         log.finish().unwrap();
         let mut manifest = manifest();

@@ -20,7 +20,7 @@ pub use steps::{OF_ALL_NODES, fault_name};
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 
-use cluster::manifest::Manifest;
+use cluster::manifest::{Manifest, Start};
 use cluster::secrets::Secrets;
 use cluster::words::markdown::{block, code, escaped};
 use cluster::words::truncate;
@@ -91,7 +91,9 @@ impl Issue {
 
         // A solution of the lab is no server without whitewater's adapter.
         let is_standalone = !manifest.internal.has_apply_lines;
-        let claim = if is_standalone { " The steps below do not need it." } else { "" };
+        let needs_harness = Start::all(run).is_ok_and(|it| it.iter().any(setup::needs_harness));
+        let claim =
+            if is_standalone && !needs_harness { " The steps below do not need it." } else { "" };
         let mut head = format!("# {}\n\n{INTRODUCTION}{claim}\n", escaped(&title));
         if check.outside_model {
             head += "\nThe steps include faults that the system does not claim to tolerate.\n";

@@ -79,6 +79,11 @@ fn logged_versions(run: &RunDir, manifest: &Manifest) -> Vec<String> {
     lines.filter(|it| version.is_match(it)).take(3).collect()
 }
 
+/// Whether a node needs addresses, proxies and directories that exist only during a run.
+pub(super) fn needs_harness(start: &Start) -> bool {
+    start.command.iter().chain(start.env.values()).any(|it| it.ends_with("/node.json"))
+}
+
 pub(super) fn section(run: &RunDir, manifest: &Manifest) -> String {
     let (is_damaged, mut starts) = Start::all(run).map_or((true, Vec::new()), |it| (false, it));
     starts.retain(|it| it.incarnation == 0);
@@ -119,6 +124,10 @@ pub(super) fn section(run: &RunDir, manifest: &Manifest) -> String {
         return text
             + if is_damaged { "" } else { "\nThis run did not record their command lines.\n" };
     };
+    if needs_harness(first) {
+        return text
+            + "They implement whitewater's node protocol, so only whitewater can start them.\n";
+    }
     let _ = write!(
         text,
         "Each has its own host and working directory, and starts with an empty data directory. {} starts so:\n\n{}",

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use cluster::secrets::FILLER;
+use results::message_log::MessageRecord;
 use results::{Error, RunDir, compressed};
 use serde_json::Value as Json;
 
@@ -135,8 +136,12 @@ fn lines(path: &Path) -> Result<Vec<String>, Error> {
 
 fn messages(run: &RunDir) -> Result<Vec<String>, Error> {
     let log = results::message_log::read_message_log(&run.messages())?;
-    let text = |record| serde_json::to_string(record).expect("a record has string keys");
-    Ok(log.records.iter().map(text).collect())
+    // An older run lacks these, and the digest covers them.
+    let text = |record| {
+        let record = MessageRecord { delay_us: None, repeat_us: None, fields: None, ..record };
+        serde_json::to_string(&record).expect("a record has string keys")
+    };
+    Ok(log.records.into_iter().map(text).collect())
 }
 
 /// The traces of a run by label, as paths below `nodes`.

@@ -1,16 +1,21 @@
 //! The HTML report of a run, with the commands to investigate it.
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cluster::host::shell::quoted;
 use cluster::secrets::Secrets;
 use judge::THRESHOLDS_STAT;
-use judge::causes::findings;
+use judge::causes::{causes, findings};
 use judge::signature::RAFT_SUITE;
-use results::{Check, HarnessFailure, Overall, RunDir, RunVerdict, ShouldStop, write_atomically};
+use report::{Command, Commands};
+use results::evidence::FindingRecord;
+use results::{
+    Check, HarnessFailure, Overall, RunDir, RunVerdict, ShouldStop, derived, write_atomically,
+};
 use serde::Deserialize as _;
 
-use super::symptom::{DEBUG_ADVICE, Moment};
+use super::symptom::{DEBUG_ADVICE, FINDINGS_MAX, Moment};
 
 pub const PACK_ADVICE: &str =
     "If you trust its source, replay it, which runs its programs with your rights:";
@@ -26,34 +31,80 @@ pub fn verdict_of(run: &RunDir) -> RunVerdict {
     })
 }
 
-/// The report of a run. Its commands use paths relative to the working directory.
+/// Where a report is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Place {
+    /// In the run's directory. The report then finds that directory, wherever it is moved.
+    InRun,
+    Elsewhere,
+}
+
+/// The report of a run.
 ///
 /// # Errors
 /// The run cannot be read.
 pub fn of_run(
     run: &RunDir,
     verdict: &RunVerdict,
+    place: Place,
     should_stop: &ShouldStop,
 ) -> Result<String, String> {
-    let here = std::env::current_dir().unwrap_or_default();
-    let typed = run.path().strip_prefix(&here).unwrap_or(run.path()).display().to_string();
-    let mut next = match verdict.verdict {
-        Overall::Violation => vec![
-            ("Replay the run:", format!("whitewater replay {}", quoted(&typed))),
-            (
-                "Find the smallest scenario that still fails:",
-                format!("whitewater shrink {}", quoted(&typed)),
-            ),
-        ],
-        _ => Vec::new(),
+    let is_in_run = place == Place::InRun;
+    let here = std::env::current_dir().ok().filter(|_| is_in_run);
+    let path = here.and_then(|it| run.path().strip_prefix(it).ok()).unwrap_or(run.path());
+    let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
+    let word = quoted(&path.display().to_string()).to_string();
+
+    let command = |purpose, verb| Command {
+        purpose,
+        line: format!("whitewater {verb} {word}"),
+        signature: None,
     };
-    // The expectation of a case needs its whole script.
-    if findings(verdict).iter().all(|it| it.signature.is_of(RAFT_SUITE)) {
-        next.truncate(1);
+    let mut all = Vec::new();
+    if verdict.verdict == Overall::Violation {
+        all.push(command("Replay the run:", "replay"));
+        all.push(command("Find the smallest scenario that still fails:", "shrink"));
     }
-    let first = Moment::all(run, verdict).into_iter().next();
-    next.extend(first.map(|it| (DEBUG_ADVICE, it.command(&quoted(&typed)))));
-    render(run, verdict, &next, should_stop)
+    let findings = findings(verdict);
+    // The expectation of a case needs its whole script.
+    if findings.iter().all(|it| it.signature.is_of(RAFT_SUITE)) {
+        all.truncate(1);
+    }
+
+    all.extend(causes(verdict).iter().take(FINDINGS_MAX).filter_map(|finding| {
+        let line = Moment::of(run, &finding.check)?.command(&word);
+        let stored = FindingRecord::of(&finding.check).map(|it| it.signature);
+        Some(Command {
+            purpose: DEBUG_ADVICE,
+            line,
+            signature: stored.or(Some(finding.check.name.clone())),
+        })
+    }));
+    render(
+        run,
+        verdict,
+        &Commands { run: Some(word), is_in_run, is_scenario: false, all },
+        should_stop,
+    )
+}
+
+/// The report of a shrunk scenario's run, which is then deleted. [`report::relocated`] fills in the
+/// scenario's path.
+pub fn of_shrunk(run: &RunDir, verdict: &RunVerdict) -> Option<String> {
+    let line = "whitewater run SCENARIO".to_owned();
+    let all = vec![Command {
+        purpose: "Run it again, to get its logs and a debugger:",
+        line,
+        signature: None,
+    }];
+    let commands =
+        Commands { run: Some("SCENARIO".to_owned()), is_in_run: false, is_scenario: true, all };
+    render(run, verdict, &commands, &(Arc::new(|| false) as _)).ok()
+}
+
+/// Where that report is written.
+pub fn beside(scenario: &Path) -> PathBuf {
+    derived::free_name(&scenario.with_extension(report::FILE_NAME), derived::marked(report::MARK))
 }
 
 /// The report of a run, showing these commands. It includes the thresholds that the run crossed in
@@ -64,7 +115,7 @@ pub fn of_run(
 pub fn render(
     run: &RunDir,
     verdict: &RunVerdict,
-    next: &[(&'static str, String)],
+    next: &Commands,
     should_stop: &ShouldStop,
 ) -> Result<String, String> {
     let of_soak = with_thresholds(verdict);
@@ -92,7 +143,7 @@ fn with_thresholds(verdict: &RunVerdict) -> Option<RunVerdict> {
 /// # Errors
 /// As for [`of_run`], or it cannot be written.
 pub fn keep(run: &RunDir, verdict: &RunVerdict) -> Result<(), String> {
-    let page = of_run(run, verdict, &(Arc::new(|| false) as _))?;
+    let page = of_run(run, verdict, Place::InRun, &(Arc::new(|| false) as _))?;
     let path = run.path().join(report::FILE_NAME);
     write_atomically(&path, page.as_bytes()).map_err(|error| error.to_string())
 }

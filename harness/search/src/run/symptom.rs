@@ -19,7 +19,7 @@ pub use judge::causes::EXIT_DELAY_NS;
 /// Records other than exits get the time at which their thread blocked. Moments are also multiples of this.
 const MARGIN_NS: u64 = 1_000_000;
 /// Each finding takes a pass over the history.
-const FINDINGS_MAX: usize = 16;
+pub(super) const FINDINGS_MAX: usize = 16;
 
 const FAULTS: [Signal; 5] = [SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV];
 

@@ -175,6 +175,13 @@ impl Shrunk {
             ));
         }
 
+        if let Some(page) = &self.confirmation.page {
+            let path = std::path::absolute(&self.path).unwrap_or_else(|_| self.path.clone());
+            let page =
+                report::relocated(page, &cluster::host::shell::quoted(&results::shown(&path)));
+            results::write_atomically(&crate::run::page::beside(&self.path), page.as_bytes())?;
+        }
+
         // Confirming the script may take minutes, and the report is useful without that.
         self.save_issue(job)?;
         if let (Some(issue), Some(_)) = (&mut self.confirmation.issue, &self.script) {
@@ -230,6 +237,8 @@ pub struct Confirmation {
     /// What preceded that violation.
     pub before: Steps,
     pub issue: Option<Issue>,
+    /// Its HTML report.
+    pub page: Option<String>,
 }
 
 /// Runs a scenario once, and records its timeline if it fails.
@@ -270,6 +279,7 @@ impl Confirmation {
         confirmation.violated = Some(violation.clone());
         confirmation.before = steps_before(run, std::slice::from_ref(finding)).remove(0);
         confirmation.issue = Issue::of(run, verdict, violation).ok();
+        confirmation.page = crate::run::page::of_shrunk(run, verdict);
         let manifest = RunManifest::read(&run.manifest()).ok();
         confirmation.story = manifest.map(|it| Story::of(run, &it, violation));
 

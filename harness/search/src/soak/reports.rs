@@ -8,6 +8,7 @@ pub(crate) mod coverage_markdown;
 pub mod junit;
 pub mod markdown;
 pub mod repeat;
+pub mod scope;
 pub mod suite;
 pub mod summary;
 pub(crate) mod table;
@@ -81,7 +82,11 @@ pub fn located(summary: Summary, folder: &Path) -> Summary {
         derived::free_name(&folder.join("known.toml"), is_ours).file_name().map(PathBuf::from);
 
     let known_file = name.filter(|_| summary.known_text.is_some());
-    Summary { table: table::rows(&summary, folder), known_file, ..summary }
+    let accepted =
+        table::accepted(&summary).iter().map(|it| table::row(it, &summary, folder)).collect();
+    let (table, scope) = (table::rows(&summary, folder), scope::of(&summary));
+    let folder = results::shown(folder.trim_prefix(std::env::current_dir().unwrap_or_default()));
+    Summary { folder, table, accepted, scope, known_file, ..summary }
 }
 
 /// Writes the reports into a folder.
@@ -166,6 +171,8 @@ pub struct Reported {
     pub state: String,
     pub runs: u64,
     pub problem: Option<String>,
+    /// Its directory, as the commands in its reports name it.
+    pub folder: Option<String>,
     known_file: Option<PathBuf>,
 }
 

@@ -26,7 +26,7 @@ pub(crate) mod earlier;
 pub(crate) mod folders;
 pub mod log;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
@@ -334,6 +334,19 @@ impl Store {
             Some(FirstFailure { run, violated, signature, record: self.folder.join(kept) })
         };
         groups.filter_map(first).collect()
+    }
+
+    /// Takes the first of these failures that has a row, or else the first.
+    pub(crate) fn next_to_shrink(
+        &self,
+        failures: &mut VecDeque<FirstFailure>,
+        today: Day,
+    ) -> Option<FirstFailure> {
+        failures.front()?;
+        let followers = self.tally.followers(today);
+        let has_row =
+            |it: &FirstFailure| !followers.contains_key(&GroupKey::rejected(&it.signature));
+        failures.remove(failures.iter().position(has_row).unwrap_or(0))
     }
 
     /// The number of this run's signatures that have a shrink result.

@@ -9,6 +9,7 @@ pub(crate) mod contrast;
 pub mod costs;
 pub(crate) mod groups;
 pub(crate) mod ineffective;
+pub(crate) mod orders;
 pub mod pattern;
 pub(crate) mod suspect_runs;
 pub(crate) mod suspicions;
@@ -44,6 +45,7 @@ use super::tally::groups::{
     Accepted, FirstRun, Group, GroupKey, KeptRun, PATTERNS_MAX, RunSet, Undecided, add_to,
 };
 use super::tally::ineffective::Ineffective;
+use super::tally::orders::{Followers, Orders};
 use super::tally::suspect_runs::SuspectRuns;
 use super::tally::suspicions::Suspicions;
 use super::tally::unexamined::Unexamined;
@@ -81,6 +83,7 @@ pub struct Tally {
     pub accepted: BTreeMap<usize, Accepted>,
     /// The failed runs, grouped by signature.
     pub groups: BTreeMap<GroupKey, Group>,
+    pub orders: Orders,
     pub undecided: BTreeMap<Undecided, RunSet>,
     pub suspect_runs: SuspectRuns,
     pub harness_failures: Option<RunSet>,
@@ -142,6 +145,7 @@ impl Tally {
             caveats: BTreeSet::new(),
             accepted: BTreeMap::new(),
             groups: BTreeMap::new(),
+            orders: Orders::default(),
             undecided: BTreeMap::new(),
             suspect_runs: SuspectRuns::default(),
             harness_failures: None,
@@ -382,6 +386,8 @@ impl Tally {
             open.clone().count() == acceptance.parts.len() || open.any(|part| part.is_of(check))
         };
 
+        self.orders.add(record, &acceptance.parts);
+
         let (run, cell) = (record.run, record.cell);
         let mut by_group: BTreeMap<GroupKey, Vec<Part<'_>>> = BTreeMap::new();
         for &part in &acceptance.parts {
@@ -619,6 +625,27 @@ impl Tally {
             _ if self.objection(group).is_some() => group.all.count,
             Presence::Present | Presence::Undecided => self.unaccepted(group, today).len() as u64,
         }
+    }
+
+    /// The failures that have no row of their own.
+    pub(crate) fn followers(&self, today: Day) -> Followers<'_> {
+        let counting = self.groups.iter().filter(|(_, it)| self.counting(it, today) > 0);
+        let counting = BTreeSet::from_iter(counting.map(|(key, _)| key));
+        let mut all = self.orders.followers(|it| counting.contains(it));
+        // A threshold has no time, and the failures that are left to the base have no rows.
+        all.retain(|key, rows| {
+            rows.retain(|it| !self.is_left_to_base(&self.groups[*it]));
+            !rows.is_empty() && !key.is_threshold()
+        });
+        all
+    }
+
+    /// The groups that would have a row if all failures counted alike.
+    pub fn earliest(&self) -> impl Iterator<Item = (&GroupKey, &Group)> {
+        let followers = self.orders.followers(|it| !it.is_known);
+        self.groups
+            .iter()
+            .filter(move |(key, _)| key.is_threshold() || !followers.contains_key(key))
     }
 
     /// Whether a group has failures that are not accepted, on the current version.

@@ -45,6 +45,7 @@ pub fn record(run: u64, verdict: Overall, violated: &[&str]) -> Record {
         violated: violated.iter().map(|name| (*name).to_owned()).collect(),
         causes: violated.iter().map(cause).collect(),
         further: Vec::new(),
+        ties: 0,
         suspects: None,
         experiment: None,
         undecided: Vec::new(),

@@ -210,12 +210,15 @@ fn write_messages(
     let mut number = 0_u64;
     let mut wrong = None;
     let read = results::message_log::each(&run.messages(), |message: MessageRecord| {
-        let MessageRecord { time, src, dest, kind, fate, bytes, .. } = message;
+        let MessageRecord { time, src, dest, kind, fate, bytes, fields, .. } = message;
         let place = |name: &str| {
             nodes.get(name).map_or((clients, MESSAGES_OF_CLIENTS), |pid| (*pid, MESSAGES))
         };
         let (from, to) = (place(&src), place(&dest));
-        let args = json!({"from": src, "to": dest, "fate": fate, "bytes": bytes});
+        let mut args = json!({"from": src, "to": dest, "fate": fate, "bytes": bytes});
+        if let Some(fields) = fields {
+            args["fields"] = fields.to_string().into();
+        }
         let time = us(time);
         number += 1;
         let mut write = || {

@@ -42,8 +42,10 @@ impl Filter {
             Filter::Verdict => "verdict = ?",
             Filter::System => "system = ?",
             // The name of a fault is that of its group, perhaps followed by a hyphen and a shape.
+            // One shape may begin with another.
             Filter::Fault => {
-                "instr(',' || injected, ',' || ? || '-') OR instr(',' || injected || ',', ',' || ? || ',')"
+                "is_fault_group(?) AND instr(',' || injected, ',' || ? || '-') \
+                 OR instr(',' || injected || ',', ',' || ? || ',')"
             }
             Filter::Finding => {
                 "instr(',' || violated || ',' || undecided || ',', ',' || ? || ',') \
@@ -72,9 +74,14 @@ impl Filter {
     }
 }
 
-/// Defines `has_signature(signatures, pattern)`, which matches as known failures do.
+/// Defines `has_signature(signatures, pattern)`, which matches as known failures do, and
+/// `is_fault_group(name)`.
 pub(super) fn add_functions(db: &Connection) -> rusqlite::Result<()> {
     let flags = FunctionFlags::SQLITE_UTF8 | FunctionFlags::SQLITE_DETERMINISTIC;
+    db.create_scalar_function("is_fault_group", 1, flags, |call| {
+        let name = call.get_raw(0).as_str()?;
+        Ok(results::fault_group::Group::ALL.iter().any(|it| it.name() == name))
+    })?;
     db.create_scalar_function("has_signature", 2, flags, |call| {
         let pattern = call.get_or_create_aux(1, |it| it.as_str().map(Signature::from))?;
         let (signatures, written) = (call.get::<String>(0)?, call.get::<String>(1)?);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use report::folder::soaks;
+use report::folder::soaks::{self, State};
 use search::soak::plan::Plan;
 
 use super::address::Address;
@@ -14,6 +14,9 @@ use super::summary::Summary;
 use crate::browse::index::choices::Choices;
 use crate::browse::index::selection::Selection;
 use crate::browse::index::{self, Found, Index, Progress, Source, Summarised};
+
+/// A soak that has missed three of its reports is dead.
+const SILENCE_MS: u64 = 30_000;
 
 /// The content of the folder. It omits everything behind a symlink that leaves the folder.
 pub struct Catalog {
@@ -106,6 +109,15 @@ impl Soak {
         Address::Soak(self.name.clone())
     }
 
+    pub fn state(&self) -> State {
+        let reported = self.summary.as_ref().map_or(self.began_unix_ms, |it| it.updated_unix_ms);
+        match &self.summary {
+            Some(summary) if summary.has_ended() => State::Ended,
+            _ if now_unix_ms().saturating_sub(reported) < SILENCE_MS => State::Running,
+            _ => State::Silent { since: to_the_second(&index::time(reported)) },
+        }
+    }
+
     /// Its entry in a list.
     pub fn listed(&self, folder: &Folder) -> soaks::Soak {
         let summary = self.summary.as_ref();
@@ -113,7 +125,7 @@ impl Soak {
             link: self.address().link(folder.title(&self.name)),
             began: to_the_second(&index::time(self.began_unix_ms)),
             outcome: summary.map(|it| it.outcome.clone()),
-            has_ended: summary.is_some_and(Summary::has_ended),
+            state: self.state(),
             runs: summary.map_or(0, |it| it.runs),
             violations: summary.map_or(0, |it| it.violations),
             failures: summary.map_or_default(Summary::failures),
@@ -124,4 +136,8 @@ impl Soak {
 /// A time of the index, without its milliseconds.
 pub fn to_the_second(time: &str) -> String {
     time.split('.').next().unwrap_or_default().to_owned()
+}
+
+pub fn now_unix_ms() -> u64 {
+    std::time::UNIX_EPOCH.elapsed().map_or(0, |it| it.as_millis() as u64)
 }

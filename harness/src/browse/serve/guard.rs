@@ -35,14 +35,10 @@ impl Guard {
     }
 
     fn is_named(&self, host: &str) -> bool {
-        let (name, port) = match host.rsplit_once(':') {
-            Some((name, port)) if !port.ends_with(']') => (name, port.parse().ok()),
-            _ => (host, Some(80)),
-        };
-        let name = name.trim_start_matches('[').trim_end_matches(']');
-        if port != Some(self.address.port()) {
-            return false;
-        }
+        // Any port will do, because one that is forwarded has another number.
+        let name = host.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
+        let name =
+            name.map_or(host, |(name, _)| name).trim_start_matches('[').trim_end_matches(']');
         match name.parse::<IpAddr>() {
             // Unlike a name, a literal address cannot be rebound.
             Ok(ip) => {
@@ -66,14 +62,20 @@ mod tests {
             });
             guard.refuses(&headers.collect()).is_some()
         };
-        for host in ["127.0.0.1:7000", "localhost:7000", "LOCALHOST:7000", "[::1]:7000"] {
+        for host in [
+            "127.0.0.1:7000",
+            "localhost:7000",
+            "LOCALHOST:8000",
+            "[::1]:7000",
+            "[::1]",
+            "127.0.0.1",
+        ] {
             assert!(!refuses(&[("host", host)]), "{host}");
         }
         for host in [
             "",
             "evil.example:7000",
-            "127.0.0.1",
-            "127.0.0.1:80",
+            "localhost:7000@evil.example",
             "localhost.evil.example:7000",
             "10.0.0.1:7000",
         ] {

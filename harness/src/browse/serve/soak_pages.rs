@@ -3,21 +3,23 @@
 use std::path::Path;
 
 use cluster::secrets::seen;
-use report::folder::soaks::{self, Cause, Front, SoakPage};
+use report::folder::soaks::{self, Cause, Front, SoakPage, State};
 use report::folder::{Link, frame, markdown};
 use results::code_coverage::{self, CodeCoverage};
-use search::soak::reports::anchor;
+use search::soak::reports::{Reported, anchor};
 
 use super::address::{Address, Query, decoded};
-use super::catalog::{Catalog, Soak, to_the_second};
+use super::catalog::{Catalog, Soak, now_unix_ms, to_the_second};
 use super::files::Folder;
-use super::listing;
 use super::response::{Page, front_link};
 use super::summary::{Row, Summary};
+use super::{listing, run_pages};
 use crate::browse::index;
 
 /// The most soaks on the front page.
 const NEWEST_SOAKS: usize = 7;
+/// The refresh interval of the page of a running soak, in seconds.
+const LIVE_S: u32 = 5;
 const SUMMARY_FILE: &str = "summary.md";
 
 pub fn front(catalog: &Catalog, query: &Query) -> Result<Page, Page> {
@@ -53,21 +55,38 @@ pub fn one(catalog: &Catalog, name: &str, query: &Query) -> Result<Page, Page> {
     let runs = soak.has_plan.then(|| listing::list(catalog, Some(&soak.name), query));
     let reported = summary.map(|it| to_the_second(&index::time(it.updated_unix_ms)));
 
+    let is_running = soak.state() == State::Running;
+    let causes = |rows: Vec<Row>| rows.into_iter().map(|it| cause(folder, soak, it)).collect();
+    let scope = summary.map_or_default(|it| it.scope.clone());
     let page = SoakPage {
+        left: summary.filter(|_| is_running).map_or_default(left),
+        tested: scope.tested,
+        untested: scope.untested,
+        accepted: causes(summary.map_or_default(Summary::accepted)),
         soak: soak.listed(folder),
         reported: reported.unwrap_or_default(),
         remarks: summary.map_or_default(Summary::remarks),
         links: links.into_iter().flatten().collect(),
-        causes: summary
-            .into_iter()
-            .flat_map(Summary::rows)
-            .map(|it| cause(folder, soak, it))
-            .collect(),
+        causes: causes(summary.map_or_default(Summary::rows)),
         has_base: summary.is_some_and(Summary::has_base),
         in_progress: folder.in_progress(running.map(|it| it.path())),
         runs: runs.transpose().map_err(|it| Page::failure(&it))?,
     };
-    Ok(Page::of(page.content(), &[front_link()]))
+    let page = Page::of(page.content(), &[front_link()]);
+    Ok(Page { text: frame::with_refresh(&page.text, is_running.then_some(LIVE_S)), ..page })
+}
+
+/// The time and the runs that a soak has left.
+fn left(summary: &Summary) -> String {
+    let seconds = summary.ends_unix_ms.map(|it| it.saturating_sub(now_unix_ms()) / 1_000);
+    let time = seconds.map(|it| match (it / 3_600, it / 60 % 60) {
+        (0, 0) => format!("{it} s"),
+        (0, minutes) => format!("{minutes} min"),
+        (hours, minutes) => format!("{hours} h {minutes} min"),
+    });
+    let runs =
+        summary.planned.map(|it| cluster::words::plural(it.saturating_sub(summary.runs), "run"));
+    Vec::from_iter(time.into_iter().chain(runs)).join(" or ")
 }
 
 fn cause(folder: &Folder, soak: &Soak, row: Row) -> Cause {
@@ -75,8 +94,21 @@ fn cause(folder: &Folder, soak: &Soak, row: Row) -> Cause {
     let report = row.run.as_deref().and_then(name).map(|run| {
         let path = folder.path().join(&run);
         let anchor = row.signature.as_ref().and_then(|it| anchor::of(&path, it));
-        Link { name: "report".to_owned(), address: Address::Run(run).url(&[], anchor.as_deref()) }
+        Link {
+            name: "report, not shrunk".to_owned(),
+            address: Address::Run(run).url(&[], anchor.as_deref()),
+        }
     });
+    let shrunk = row.shrunk.as_deref().and_then(name).map(|page| {
+        let anchor = row.signature.as_ref().map(|it| report::anchor(&it.to_string()));
+        Link {
+            name: "shrunk run".to_owned(),
+            address: Address::Run(page).url(&[], anchor.as_deref()),
+        }
+    });
+    let later = row.later.iter().map(|it| it.masked().to_string());
+    let later =
+        later.map(|name| Link { address: listing::with_finding(&soak.address(), &name), name });
     let bug_report = row.bug_report.as_deref().and_then(name);
     let bug_report = bug_report.map(|it| Address::Markdown(it).link("bug report"));
     let runs = row.signature.filter(|_| soak.has_plan && row.has_runs).map(|it| Link {
@@ -90,7 +122,8 @@ fn cause(folder: &Folder, soak: &Soak, row: Row) -> Cause {
         runs: row.runs,
         status: row.status,
         rates: row.recent,
-        links: [report, bug_report, runs].into_iter().flatten().collect(),
+        later: later.collect(),
+        links: [shrunk, bug_report, report, runs].into_iter().flatten().collect(),
     }
 }
 
@@ -102,8 +135,19 @@ pub fn markdown(folder: &Folder, name: &str) -> Result<Page, Page> {
 
     folder.note_secrets(&file);
     let resolve = |link: &str| linked_page(folder, file.parent()?, link);
-    let content = markdown::content(name, &seen::masked(&source), &resolve);
+    let content = markdown::content(name, &seen::masked(&relocated(source, &file)), &resolve);
     Ok(Page::of(content, &folder.trail(&file)))
+}
+
+/// The summary of a soak with the paths that its files have now.
+fn relocated(text: String, file: &Path) -> String {
+    let Some(directory) = file.parent().filter(|_| file.ends_with(SUMMARY_FILE)) else {
+        return text;
+    };
+    match Reported::read(directory).and_then(|it| it.folder) {
+        Some(former) => markdown::relocated(&text, &former, &directory.to_string_lossy()),
+        None => text,
+    }
 }
 
 fn is_our_markdown(file: &Path) -> bool {
@@ -119,6 +163,7 @@ fn linked_page(folder: &Folder, directory: &Path, link: &str) -> Option<String> 
     let file = folder.resolve(directory.join(decoded(path)))?;
     let address = match file.ends_with(report::FILE_NAME) {
         true => Address::Run(folder.name(file.parent()?)?),
+        false if run_pages::is_of_shrunk(&file) => Address::Run(folder.name(&file)?),
         false if is_our_markdown(&file) => Address::Markdown(folder.name(&file)?),
         false => return None,
     };

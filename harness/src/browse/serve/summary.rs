@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use judge::signature::Signature;
+use search::soak::reports::summary::Scope;
 use search::soak::tally::FailureRate;
 use serde::Deserialize;
 
@@ -20,7 +21,13 @@ pub struct Summary {
     undecided_reason: Option<String>,
     stopped_early: Option<String>,
     change: Option<Change>,
+    pub ends_unix_ms: Option<u64>,
+    pub planned: Option<u64>,
+    #[serde(default)]
+    pub scope: Scope,
     table: Option<Vec<Row>>,
+    #[serde(default)]
+    accepted: Vec<Row>,
     causes: Option<Vec<Cause>>,
     #[serde(default)]
     groups: Vec<Cause>,
@@ -36,14 +43,18 @@ pub struct Row {
     /// Whether a planned run of this soak had the failure.
     #[serde(skip)]
     pub has_runs: bool,
+    /// The failures without a row that followed it.
+    #[serde(skip)]
+    pub later: Vec<Signature>,
     pub cause: String,
     pub damage: String,
     pub runs: String,
     pub status: String,
     pub recent: Vec<String>,
-    /// Both are relative to the soak's directory.
+    /// These are relative to the soak's directory.
     pub bug_report: Option<PathBuf>,
     pub run: Option<PathBuf>,
+    pub shrunk: Option<PathBuf>,
 }
 
 /// An entry of `causes`, of `groups`, or of a change's `failures`.
@@ -55,6 +66,7 @@ struct Cause {
     damage: Option<String>,
     first: Option<Example>,
     suspicions: Vec<Example>,
+    follows: Option<Signature>,
     consequences: Vec<Signature>,
     #[serde(alias = "runs")]
     count: u64,
@@ -112,7 +124,11 @@ impl Summary {
         let all = [
             self.change.as_ref().map(|it| it.verdict.clone()),
             self.problem.as_ref().map(|it| format!("Incomplete result: {it}")),
-            self.undecided_reason.as_ref().map(|it| format!("Undecided: {it}")),
+            // Any soak is undecided at first.
+            self.undecided_reason
+                .as_ref()
+                .filter(|_| self.has_ended())
+                .map(|it| format!("Undecided: {it}")),
             self.stopped_early.as_ref().map(|it| format!("Unfinished: {it}")),
             self.is_merge().then(|| "This is a merge. Its runs belong to its shards.".to_owned()),
         ];
@@ -121,7 +137,9 @@ impl Summary {
 
     /// The names of the failures that keep the soak from passing.
     pub fn failures(&self) -> Vec<String> {
-        let counts = |it: &&Cause| it.is_counting.unwrap_or(!it.is_known && it.count > 0);
+        let counts = |it: &&Cause| {
+            it.follows.is_none() && it.is_counting.unwrap_or(!it.is_known && it.count > 0)
+        };
         self.compared().iter().chain(self.causes()).filter(counts).map(Cause::name).collect()
     }
 
@@ -135,6 +153,11 @@ impl Summary {
         rows
     }
 
+    /// The accepted failures that share one row of that table.
+    pub fn accepted(&self) -> Vec<Row> {
+        self.accepted.iter().map(|it| self.with_signature(it)).collect()
+    }
+
     fn causes(&self) -> &[Cause] {
         self.causes.as_ref().unwrap_or(&self.groups)
     }
@@ -145,11 +168,15 @@ impl Summary {
 
     /// A stored row has only text, which begins with the name of its cause.
     fn with_signature(&self, row: &Row) -> Row {
-        let named = self.causes().iter().filter(|it| row.cause.starts_with(&it.name()));
+        let named = self
+            .causes()
+            .iter()
+            .filter(|it| it.follows.is_none() && row.cause.starts_with(&it.name()));
         let cause = named.max_by_key(|it| it.name().len());
         Row {
             signature: cause.and_then(|it| it.signature.clone()),
             has_runs: cause.is_some_and(|it| it.count > 0),
+            later: cause.map_or_default(|it| it.consequences.clone()),
             ..row.clone()
         }
     }

@@ -1,5 +1,5 @@
-//! `whitewater logs`: merges a run's node logs, faults and operations in time order, and filters
-//! them by node, time, kind or text.
+//! `whitewater logs`: merges a run's node logs, messages, faults and operations in time order, and
+//! filters them by node, time, kind or text.
 
 mod prints;
 
@@ -37,7 +37,7 @@ pub struct Arguments {
     /// The run directory.
     #[arg(default_value = "results/runs/latest")]
     run: PathBuf,
-    /// Comma-separated nodes. Faults are shown regardless [default: all].
+    /// Comma-separated nodes, and the messages between them. Faults are shown regardless [default: all].
     #[arg(long, value_delimiter = ',', value_name = "NODES")]
     node: Vec<String>,
     /// Begin at this time since the start of the run, such as `2.5s`.

@@ -50,6 +50,7 @@ pub fn conclude(shrunk: &Shrunk, met: &BTreeSet<Signature>, format: Format, verb
                 "known_entry": own, "other_entries": others,
                 "real_time": shrunk.trials.real_time.as_ref().and_then(|it| it.as_ref().ok()),
                 "issue": confirmation.issue.as_ref().map(|_| issue::beside(path)),
+                "report": confirmation.page.as_ref().map(|_| search::run::page::beside(path)),
                 "script": shrunk.script,
                 "account": Vec::from_iter(steps.iter().map(ToString::to_string)),
             }));
@@ -127,6 +128,9 @@ fn describe(page: &mut Page, shrunk: &Shrunk, size: &str, how_often: &str) {
     }
 
     page.item(0, (BOLD, "search"), TEXT_AT, &effort);
+    if confirmation.page.is_some() {
+        page.item(0, (BOLD, "report"), TEXT_AT, &shown(search::run::page::beside(path)));
+    }
     if confirmation.issue.is_some() {
         page.item(0, (BOLD, "issue"), TEXT_AT, &shown(issue::beside(path)));
     }

@@ -2,6 +2,7 @@
 
 mod display;
 mod merge;
+mod result;
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -105,7 +105,7 @@ func (d *decoder) traffic(record *Record) error {
 
 func (d *decoder) sent(side *direction, frame frame) {
 	message := frame.message
-	d.out.Message(message.Type.String(), frame.size)
+	d.out.Message(message.Type.String(), frame.size, fieldsOf(message))
 	if !isForwardable(message.Type) {
 		d.members.names[message.From] = side.from
 	}
@@ -113,6 +113,23 @@ func (d *decoder) sent(side *direction, frame frame) {
 	if d.traced && message.Type != raftpb.MsgApp {
 		side.inFlight = append(side.inFlight, frame)
 	}
+}
+
+// fieldsOf returns the fields that the message log shows, by the library's names.
+func fieldsOf(message *raftpb.Message) Fields {
+	fields := Fields{"term": message.Term}
+	switch message.Type {
+	case raftpb.MsgVote, raftpb.MsgPreVote:
+		fields["index"], fields["logTerm"] = message.Index, message.LogTerm
+	case raftpb.MsgVoteResp, raftpb.MsgPreVoteResp:
+		fields["reject"] = message.Reject
+	case raftpb.MsgApp:
+		fields["index"], fields["logTerm"] = message.Index, message.LogTerm
+		fields["entries"], fields["commit"] = len(message.Entries), message.Commit
+	case raftpb.MsgAppResp:
+		fields["index"], fields["reject"] = message.Index, message.Reject
+	}
+	return fields
 }
 
 // isForwardable reports whether From may name another member than the sender.

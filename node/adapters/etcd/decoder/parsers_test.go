@@ -248,7 +248,7 @@ func FuzzWAL(f *testing.F) {
 func TestServeTurnsPanicIntoError(t *testing.T) {
 	var output strings.Builder
 	err := Serve(strings.NewReader("{}\n{}\n"), &output, func(_ *Record, out *Outputs) error {
-		out.Message("discarded", 1)
+		out.Message("discarded", 1, nil)
 		panic("boom")
 	})
 	if want := `[{"type":"error","what":"the decoder panicked: boom"}]` + "\n[]\n"; err != nil || output.String() != want {

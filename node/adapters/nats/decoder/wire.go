@@ -81,11 +81,25 @@ func (d *decoder) send(record *Record) error {
 				return fmt.Errorf("%.80q: %w", op.subject, err)
 			}
 		}
-		d.out.Message(kind, op.size)
+		d.out.Message(kind, op.size, fieldsOf(kind, op.payload))
 	}
 	route.sent += int64(len(record.Data))
 	if !d.traced {
 		route.deliver(int64(len(record.Data)))
+	}
+	return nil
+}
+
+// fieldsOf returns the fields that the message log shows. dispatch has checked the payload's length.
+func fieldsOf(kind string, payload []byte) Fields {
+	number := func(offset int) uint64 { return le.Uint64(payload[offset:]) }
+	switch kind {
+	case "vote_request":
+		return Fields{"term": number(0), "last_term": number(8), "last_index": number(16)}
+	case kindVoteResponse:
+		return Fields{"term": number(0), "granted": payload[16]&1 != 0}
+	case kindAppendResponse, "append_rejection":
+		return Fields{"last_term": number(0), "last_index": number(8)}
 	}
 	return nil
 }

@@ -151,7 +151,7 @@ impl Node for Replica {
     fn message(&mut self, io: &mut Io, _from: &str, body: Json) {
         use MessageType::{MsgAppend, MsgAppendResponse, MsgHeartbeat, MsgHeartbeatResponse};
 
-        let message: Message = wire::decode(&body["data"]);
+        let message: Message = wire::decode(&body["_data"]);
         let replicates = matches!(
             message.msg_type,
             MsgAppend | MsgAppendResponse | MsgHeartbeat | MsgHeartbeatResponse

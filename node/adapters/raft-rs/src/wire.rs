@@ -11,27 +11,36 @@ pub fn decode<T: protobuf::Message>(hex: &Json) -> T {
     T::parse_from_bytes(&from_hex(hex).expect("hexadecimal")).or_exit("decode protobuf")
 }
 
-/// The receiver uses only `data`. The other fields are for fault triggers and the message log.
+/// The receiver uses only `_data`. The other fields are for fault triggers and the message log.
 pub fn body(message: &Message) -> Json {
     let kind = message.msg_type;
     let mut body = match kind {
-        Type::MsgRequestVote | Type::MsgRequestPreVote => {
-            json!({"type": "request_vote", "pre": kind == Type::MsgRequestPreVote})
-        }
+        Type::MsgRequestVote | Type::MsgRequestPreVote => json!({
+            "type": "request_vote", "pre": kind == Type::MsgRequestPreVote,
+            "last_index": message.index, "last_term": message.log_term,
+        }),
         Type::MsgRequestVoteResponse | Type::MsgRequestPreVoteResponse => json!({
             "type": "vote", "pre": kind == Type::MsgRequestPreVoteResponse,
             "granted": !message.reject,
         }),
-        Type::MsgAppend => json!({"type": "append_entries", "prev_index": message.index}),
-        Type::MsgAppendResponse if message.reject => json!({"type": "append_conflict"}),
+        Type::MsgAppend => json!({
+            "type": "append_entries", "prev_index": message.index, "prev_term": message.log_term,
+            "entries": message.entries.len(), "commit": message.commit,
+        }),
+        Type::MsgAppendResponse if message.reject => {
+            json!({"type": "append_conflict", "index": message.index})
+        }
         Type::MsgAppendResponse => json!({"type": "append_ok", "index": message.index}),
-        Type::MsgSnapshot => json!({"type": "install_snapshot"}),
+        Type::MsgSnapshot => {
+            let last = message.get_snapshot().get_metadata();
+            json!({"type": "install_snapshot", "last_index": last.index, "last_term": last.term})
+        }
         Type::MsgTimeoutNow => json!({"type": "timeout_now"}),
         Type::MsgHeartbeat => json!({"type": "heartbeat"}),
         Type::MsgHeartbeatResponse => json!({"type": "heartbeat_ok"}),
         _ => json!({"type": format!("{kind:?}")}),
     };
     body["term"] = message.term.into();
-    body["data"] = encode(message);
+    body["_data"] = encode(message);
     body
 }

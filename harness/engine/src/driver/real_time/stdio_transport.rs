@@ -81,7 +81,7 @@ impl StdioTransport {
         for record in self.router.records.drain(..) {
             if let Err(mpsc::error::TrySendError::Full(record)) = self.messages.try_send(record) {
                 // A recorder that has stopped has already reported its error.
-                let _ = tokio::task::block_in_place(|| self.messages.blocking_send(record));
+                tokio::task::block_in_place(|| _ = self.messages.blocking_send(record));
             }
         }
     }

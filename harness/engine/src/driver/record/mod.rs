@@ -7,6 +7,7 @@
 pub(super) mod digest;
 pub(super) mod kept_data;
 mod marker;
+mod messages;
 pub(super) mod recorder;
 pub(super) mod records;
 mod reserve;

@@ -7,12 +7,11 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::thread::JoinHandle;
-use std::time::Instant;
 
 use checker::history::EventKind;
 use cluster::host::supervisor::container::{HEALED, READY};
 use cluster::manifest::{Manifest, Service};
-use cluster::net::{MessageFate, MessageRecord};
+use cluster::net::MessageRecord;
 use cluster::programs::runner::{DIRECTORY, HISTORY};
 use nix::errno::Errno;
 use protocol::NodeId;
@@ -22,16 +21,16 @@ use results::checkpoints::{CHECKPOINTS_FORMAT, CheckpointWriter, name_within};
 use results::fault_log::{FaultEvent, FaultLogWriter, FaultOp};
 use results::history::{HistoryWriter, LATE_PROCESS, Process, Record};
 use results::manifest::RunOutcome;
-use results::message_log::{self, MessageLogWriter};
+use results::message_log::MessageLogWriter;
 use results::suppressed_output::SuppressedOutput;
 use results::{Error, RunDir};
 use serde_json::json;
 use tokio::sync::mpsc;
-use tokio::sync::mpsc::error::TryRecvError;
 use walkdir::{DirEntry, WalkDir};
 use workloads::Outcome;
 
 use super::marker::Marker;
+use super::messages::write_messages;
 use super::reserve::Reserve;
 use super::statuses::Statuses;
 use crate::coordinator::event::{BreachKind, Complete, Invoke, Nanos, Note, client_name};
@@ -572,65 +571,6 @@ impl Recorder {
     }
 }
 
-/// Writes messages until the channel closes, flushing periodically even when idle.
-fn write_messages(
-    mut log: MessageLogWriter,
-    mut messages: mpsc::Receiver<MessageRecord>,
-) -> Result<(), Error> {
-    let mut flushed = Instant::now();
-    let mut is_flushed = true;
-    loop {
-        let message = match messages.try_recv() {
-            Ok(message) => Some(message),
-            Err(TryRecvError::Disconnected) => break,
-            Err(TryRecvError::Empty) if is_flushed => match messages.blocking_recv() {
-                Some(message) => Some(message),
-                None => break,
-            },
-            Err(TryRecvError::Empty) => {
-                // Sleep to batch the records: waking this thread for each one would dominate the
-                // senders' cost of logging.
-                let until_flush = limits::FLUSH.saturating_sub(flushed.elapsed());
-                std::thread::park_timeout(limits::MESSAGES_GATHER.min(until_flush));
-                None
-            }
-        };
-        if let Some(message) = message {
-            log.write(&record_of(&message))?;
-            if std::mem::replace(&mut is_flushed, false) {
-                flushed = Instant::now();
-            }
-        }
-        if !is_flushed && flushed.elapsed() >= limits::FLUSH {
-            log.flush()?;
-            is_flushed = true;
-        }
-    }
-    log.finish()
-}
-
-fn record_of(message: &MessageRecord) -> message_log::MessageRecord {
-    message_log::MessageRecord {
-        time: message.time_ns,
-        src: message.src.to_string(),
-        dest: message.dest.to_string(),
-        kind: message.kind.as_deref().unwrap_or("frame").to_owned(),
-        fate: match message.fate {
-            MessageFate::Passed => message_log::Fate::Delivered,
-            MessageFate::Dropped => message_log::Fate::Dropped,
-            MessageFate::Delayed => message_log::Fate::Delayed,
-            MessageFate::Held => message_log::Fate::Held,
-            MessageFate::Duplicated => message_log::Fate::Duplicated,
-            MessageFate::Reordered => message_log::Fate::Reordered,
-            MessageFate::Replayed => message_log::Fate::Replayed,
-            MessageFate::Lost => message_log::Fate::Lost,
-        },
-        fault: message.fault.map(|fault| u64::from(fault.0)),
-        bytes: message.bytes as u64,
-        number: Some(message.number),
-    }
-}
-
 /// The files at or below a path. A checkpoint can name only those with UTF-8 names.
 fn regular_files(path: PathBuf) -> impl Iterator<Item = PathBuf> {
     let entries = WalkDir::new(path).follow_root_links(false).into_iter();
@@ -732,17 +672,19 @@ mod tests {
         let message = MessageRecord {
             time_ns: 1,
             delivered_ns: Some(2),
+            repeated_ns: None,
+            fields: None,
             number: 0,
             src: NodeId::new("n1"),
             dest: NodeId::new("n2"),
             kind: None,
-            fate: MessageFate::Passed,
+            fate: cluster::net::MessageFate::Passed,
             fault: None,
             bytes: 10,
         };
         messages.blocking_send(message).unwrap();
         let path = recorder.run_dir.messages();
-        let began = Instant::now();
+        let began = std::time::Instant::now();
         while read_message_log(&path).map_or(0, |log| log.records.len()) < 1 {
             assert!(began.elapsed() < Duration::from_secs(60), "it never reached the disk");
             std::thread::yield_now();

@@ -20,6 +20,7 @@ use protocol::launch::Disk;
 use results::assertions::{client_sdk_files, library_file, sdk_files};
 use results::fault_log::FaultEvent;
 use results::fault_log::FaultEvidence;
+use results::message_log::Fields;
 use results::power_loss::{DiskModel, PowerLoss};
 use results::scenario::{Draws, Fork};
 use results::suppressed_output::SuppressedOutput;
@@ -338,11 +339,12 @@ impl<T> Sim<T> {
         dest: &NodeId,
         kind: &Arc<str>,
         bytes: usize,
+        fields: Option<Fields>,
         decision: &Decision,
     ) {
         let kind = Some(Arc::clone(kind)).filter(|kind| !kind.is_empty());
         let record = decision.record(self.now, src.clone(), dest.clone());
-        self.log(MessageRecord { kind, bytes, ..record });
+        self.log(MessageRecord { kind, bytes, fields, ..record });
     }
 
     /// Appends to the message log, and charges the message to the budget.

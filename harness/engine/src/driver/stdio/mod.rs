@@ -33,6 +33,7 @@ use protocol::any::AnyRequest;
 use protocol::launch::NodeConfig;
 use protocol::lockstep::{Breach, Routed, quoted};
 use protocol::message::{Body, Envelope};
+use results::message_log::Fields;
 use results::script::Point;
 use serde_json::{Map, Value as Json};
 use tokio::sync::mpsc;
@@ -364,11 +365,12 @@ impl StdioRouter {
         }
         let mut arrivals = Vec::new();
         let (bytes, kind) = (parcel.line.len(), Arc::clone(&parcel.kind));
+        let fields = Fields::of_message(&parcel.line);
         let mut decision = self.router.send(now, from, to, bytes, Arc::new(parcel), &mut arrivals);
         decision.arrives_ns = decision.arrives_ns.map(|at| self.delayed(from, to, at));
         let [src, dest] = [from, to].map(|end| self.router.name(end).clone());
         let kind = Some(kind).filter(|kind| !kind.is_empty());
-        self.records.push(MessageRecord { bytes, kind, ..decision.record(now, src, dest) });
+        self.records.push(MessageRecord { bytes, kind, fields, ..decision.record(now, src, dest) });
         self.schedule_arrivals(arrivals);
         decision
     }

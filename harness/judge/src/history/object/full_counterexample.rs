@@ -45,7 +45,9 @@ pub fn full_counterexample(
     watch: &Arc<Watch>,
 ) -> FullCounterexample {
     let is_lasting = request.source.is_lasting();
-    let Some(builder) = is_lasting.then(|| prefix(request, model, found, watch)).flatten() else {
+    let Some((builder, positions)) =
+        is_lasting.then(|| prefix(request, model, found, watch)).flatten()
+    else {
         return FullCounterexample::NotFound;
     };
     let (polls, polls_max) = (AtomicUsize::new(0), AtomicUsize::new(usize::MAX));
@@ -64,8 +66,15 @@ pub fn full_counterexample(
     let base = POLLS_MIN + history.operations().len() / OPERATIONS_PER_POLL;
     polls_max.store(base + POLLS_FACTOR * polls.load(Ordering::Relaxed), Ordering::Relaxed);
     let judge = |history| rules.judge_history(&history).ok();
-    let mut violation =
-        earliest(history.operations(), in_memory.cut.position, &judge).unwrap_or(in_memory);
+    let earliest = earliest(history.operations(), in_memory.cut.position, &judge);
+    // A prefix omits a write that fails later, although that write explains the value.
+    let has_write = |it: &Violation| in_memory.failed_write.is_some() && it.cut == in_memory.cut;
+    let mut violation = earliest.filter(|it| !has_write(it)).unwrap_or(in_memory);
+    let events = violation.operations.iter_mut().chain(&mut violation.failed_write);
+    let events = events.flat_map(|it| [&mut it.invoked].into_iter().chain(&mut it.completed));
+    for event in events.chain([&mut violation.cut]).chain(&mut violation.since) {
+        event.position = positions[event.position as usize];
+    }
     violation.stats = found.stats.clone();
     violation.key = found.key.clone();
     FullCounterexample::Found(violation)
@@ -73,26 +82,27 @@ pub fn full_counterexample(
 
 /// The key's events up to the violation, plus the completions of the operations open at that point.
 /// These matter because an operation that fails later cannot explain an observation.
+/// Also returns each event's position in the whole history.
 fn prefix(
     request: &CheckRequest<'_>,
     model: Model,
     found: &Violation,
     watch: &Arc<Watch>,
-) -> Option<HistoryBuilder> {
+) -> Option<(HistoryBuilder, Vec<u64>)> {
     let splits_by_key = model != Model::Standard(ModelKind::MultiRegister);
     let mut filter = KeyFilter { key: &found.key, splits_by_key, open: HashSet::new() };
-    let mut builder = HistoryBuilder::new();
+    let (mut builder, mut positions, mut all_positions) = (HistoryBuilder::new(), Vec::new(), 0..);
     let mut reader = HistoryReader::open_source(request.source, &watch.for_reader()).ok()?;
     let is_in_line_order = reader.is_in_line_order();
     while let Some(batch) = reader.next_piece().ok()? {
         if watch.should_stop() {
             return None;
         }
-        for timed in batch {
+        for (timed, position) in batch.into_iter().zip(&mut all_positions) {
             let mut event = timed.event;
             let is_later = is_in_line_order && event.line > found.cut.line;
             if is_later && filter.open.is_empty() {
-                return Some(builder);
+                return Some((builder, positions));
             }
             if is_later && event.kind == EventKind::Invoke {
                 continue;
@@ -103,12 +113,14 @@ fn prefix(
                 event.f = name;
             }
             let is_annotation = event.kind == EventKind::Info;
-            if filter.accepts(&event) && builder.push(event).is_err() && !is_annotation {
-                return None;
+            match filter.accepts(&event).then(|| builder.push(event)) {
+                Some(Ok(())) => positions.push(position),
+                Some(Err(_)) if !is_annotation => return None,
+                _ => {}
             }
         }
     }
-    Some(builder)
+    Some((builder, positions))
 }
 
 /// Selects the events of one key. A completion is selected if its invocation was, even if it omits

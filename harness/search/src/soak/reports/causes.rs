@@ -1,10 +1,6 @@
 //! The data for a summary's table of causes: this soak's failures, and those of earlier soaks that
 //! it did not see.
-//!
-//! One bug can produce several signatures. A signature that only follows another can therefore be
-//! listed as its consequence, instead of getting a row of its own.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use cluster::words::truncate;
@@ -18,6 +14,7 @@ use serde::Serialize;
 
 use crate::soak::store::log::Record;
 use crate::soak::tally::groups::{Group, GroupKey};
+use crate::soak::tally::orders::Followers;
 use crate::soak::tally::{Rates, Tally};
 
 const DAMAGE_CHARS: usize = 160;
@@ -42,7 +39,10 @@ pub struct CauseSummary {
     pub is_of_experiment: bool,
     /// Null without an earlier soak.
     pub status: Option<Status>,
-    /// The signatures that only follow it.
+    /// If it was never a run's earliest failure, and so has no row: the row that it mostly followed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub follows: Option<Signature>,
+    /// The signatures without a row that have followed it, the most frequent first.
     pub consequences: Vec<Signature>,
     /// For a failure that this soak did not see: whether it is gone.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -64,37 +64,26 @@ pub struct Row {
     pub bug_report: Option<PathBuf>,
     /// A kept run with a `report.html`; likewise.
     pub run: Option<PathBuf>,
+    /// The page of its shrunk run; likewise. The bug report is then of that run.
+    pub shrunk: Option<PathBuf>,
     /// The fragment that opens that page on this failure.
     #[serde(skip)]
     pub anchor: Option<String>,
 }
 
-/// For each group that is presented under another: that one.
-pub type Origins<'a> = BTreeMap<&'a GroupKey, &'a GroupKey>;
-
-/// A group is only presented under one of the same standing, so that a red night shows a red row.
-pub fn origins(tally: &Tally, today: Day) -> Origins<'_> {
-    let signatures = tally.contrast.origins();
-    let counts = |key: &GroupKey| tally.counting(&tally.groups[key], today) > 0;
-    let origin = |later: &GroupKey| {
-        let signature = (*signatures.get(&later.signature)?).clone();
-        let (cause, _) = tally.groups.get_key_value(&GroupKey { signature, ..later.clone() })?;
-        (!counts(later) || counts(cause) && !later.is_known).then_some(cause)
-    };
-    tally.groups.keys().filter_map(|later| Some((later, origin(later)?))).collect()
-}
-
 pub fn all(
     tally: &Tally,
     comparison: &Comparison<'_>,
-    origins: &Origins<'_>,
+    followers: &Followers<'_>,
     today: Day,
 ) -> Vec<CauseSummary> {
     let recent =
         |track: Option<&Track>| tally.night.earlier.as_ref().map_or_default(|it| it.recent(track));
     let row = |(key, group): (&GroupKey, &Group)| {
         let (signature, first) = (&key.signature, &group.all.first);
-        let consequences = origins.iter().filter(|(_, cause)| **cause == key);
+        let later = followers.iter().filter(|(_, rows)| rows.contains(&key));
+        let mut later = Vec::from_iter(later.map(|(it, _)| *it));
+        later.sort_by_key(|it| u64::MAX - tally.groups[*it].all.count);
         let precedent = comparison.precedent(signature, key.is_known);
         CauseSummary {
             signature: signature.clone(),
@@ -107,7 +96,8 @@ pub fn all(
             is_counting: tally.counting(group, today) > 0,
             is_of_experiment: first.experiment.is_some(),
             status: comparison.status(signature, key.is_known, tally.objection(group)),
-            consequences: consequences.map(|(later, _)| later.signature.clone()).collect(),
+            follows: followers.get(key).map(|rows| rows[0].signature.clone()),
+            consequences: later.iter().map(|it| it.signature.clone()).collect(),
             recurrence: None,
             last_seen: precedent
                 .filter(|_| first.run >= Record::FIRST_RETRY)
@@ -115,9 +105,10 @@ pub fn all(
         }
     };
 
-    let firsts = tally.groups.iter().filter(|(key, _)| !origins.contains_key(key));
-    let mut rows = Vec::from_iter(firsts.map(row));
-    rows.sort_by_key(|it| (!it.is_counting, it.is_known, it.status, u64::MAX - it.count));
+    let mut rows = Vec::from_iter(tally.groups.iter().map(row));
+    rows.sort_by_key(|it| {
+        (it.follows.is_some(), !it.is_counting, it.is_known, it.status, u64::MAX - it.count)
+    });
 
     rows.extend(comparison.absent.iter().map(|it @ Absence { failure, track, recurrence }| {
         CauseSummary {
@@ -138,7 +129,6 @@ mod tests {
     use judge::testing::entries;
 
     use super::*;
-    use crate::soak::schedule::features::{Features, Predecessor, Symptom};
     use crate::soak::testing::failed;
 
     #[test]
@@ -147,23 +137,13 @@ mod tests {
         let rows = |accepted: &[&str]| {
             let mut tally = Tally::new(1, entries(accepted));
             tally.add(&failed(0, &[first, later]), "");
-            let symptom = |(name, follows): (&str, _)| Symptom {
-                signature: name.into(),
-                time: 0,
-                onset: 0,
-                follows,
-            };
-            let symptoms = [
-                (first, vec![]),
-                (later, vec![Predecessor { signature: first.into(), shares_key: true }]),
-            ]
-            .map(symptom)
-            .into();
-            tally.contrast.merge(Features { symptoms, ..Features::default() }.into());
 
             let today = Day::of(0);
-            let rows = all(&tally, &tally.night.compare(), &origins(&tally, today), today);
-            Vec::from_iter(rows.iter().map(|it| it.signature.to_string()))
+            let rows = all(&tally, &tally.night.compare(), &tally.followers(today), today);
+            assert_eq!(rows.len(), 2);
+            Vec::from_iter(
+                rows.iter().filter(|it| it.follows.is_none()).map(|it| it.signature.to_string()),
+            )
         };
 
         assert_eq!(rows(&[]), [first]);

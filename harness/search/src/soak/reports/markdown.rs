@@ -53,7 +53,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
 
     out.extend(summary.change.iter().map(|it| it.markdown(folder)));
     out += &table::markdown(&summary.table);
-    if counting.len() > 1 {
+    if summary.counting().count() > 1 {
         out += "\nOne bug can cause several kinds of failure.\n";
     }
     if let Some(command) = accept_command(summary, folder) {
@@ -62,18 +62,12 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
     out.extend(warnings(summary).iter().map(|it| format!("\nWarning: {}.\n", escaped(it))));
     out += "\n<details><summary>Details, and what was tested</summary>\n";
 
-    let follows = |it: &GroupSummary, cause: &GroupSummary| {
-        it.follows.as_ref() == Some(&cause.signature) && it.is_known == cause.is_known
-    };
-    for group in counting.iter().filter(|it| !counting.iter().any(|cause| follows(it, cause))) {
-        let _ = write!(out, "\n## {}\n\n{}", escaped(&group.title), body(summary, group, folder));
-        for later in counting.iter().filter(|it| follows(it, group)) {
-            let _ = write!(
-                out,
-                "\n### Then {}\n\n{}",
-                escaped(&later.title),
-                body(summary, later, folder)
-            );
+    let mut later = Vec::from_iter(counting.iter().filter(|it| it.follows.is_some()));
+    for row in summary.counting() {
+        let own = later.extract_if(.., |it| it.follows.as_ref() == Some(&row.signature));
+        for group in [row].into_iter().chain(own.copied()) {
+            let _ =
+                write!(out, "\n## {}\n\n{}", escaped(&group.title), body(summary, group, folder));
         }
     }
     if counting.iter().any(|it| !it.suggestions.is_empty()) {
@@ -111,8 +105,7 @@ pub fn page(summary: &Summary, folder: &Path) -> String {
             );
         }
 
-        let folded = table::accepted(summary).into_iter().map(|it| table::row(it, summary, folder));
-        out += &table::markdown(&Vec::from_iter(folded));
+        out += &table::markdown(&summary.accepted);
 
         let accepted = groups(|group| group.is_known && group.counting == 0);
         if !accepted.is_empty() {
@@ -556,6 +549,13 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
     let first = &group.first;
     let reason = first.wording.paragraph();
     let mut out = format!("{}\n\n- {}\n", escaped(&reason), escaped(&frequency(group)));
+    if let Some(row) = &group.follows {
+        let _ = writeln!(
+            out,
+            "- never the first failure of a run; it mostly followed {}",
+            code(&row.masked().to_string())
+        );
+    }
     if let Some(needs) = group.shrunk.as_ref().and_then(|it| it.needs.as_ref()) {
         let _ = writeln!(out, "- faults that remain after shrinking: {}", escaped(needs));
     }
@@ -660,7 +660,8 @@ fn body(summary: &Summary, group: &GroupSummary, folder: &Path) -> String {
             }
         }
     }
-    for (split, path) in group.splits.iter().filter_map(|it| Some((it, it.shrunk.as_ref()?))) {
+    let splits = group.splits.iter().filter(|_| group.follows.is_none());
+    for (split, path) in splits.filter_map(|it| Some((it, it.shrunk.as_ref()?))) {
         let command = code(&format!("whitewater run {}", shell_path(folder, path)));
         let _ = writeln!(out, "- {}: {command}", escaped(&other_needs(split)));
     }

@@ -1,25 +1,24 @@
 //! `summary.json`: the current result of a soak. All other reports are rendered from it.
 
+mod names;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use cluster::host::shell::quoted;
 use cluster::words::{plural, shown};
-use judge::REPLICAS;
 use judge::signature::{RAFT_SUITE, Signature};
 use judge::triage::comparison::Objection;
-use judge::triage::known::PlannedBug;
 use judge::triage::known::{Day, Known};
 use judge::triage::memory::Memory;
-use judge::triage::pattern::FailurePattern;
 use judge::triage::recurrence::Recurrence;
-use judge::triage::statistics::wilson;
 use results::code_coverage::{self, CodeCoverage};
 use results::coverage::{Coverage, Report};
 use results::{Settings, exit_code};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
+use self::names::Names;
 use super::acceptance::{self, KnownSummary};
 use super::causes::{self, CauseSummary, Row};
 use super::change::ChangeSummary;
@@ -29,15 +28,16 @@ use crate::guide::ledger::sequences::SequenceCoverage;
 use crate::issue;
 use crate::known::file::Suggestion;
 use crate::known::update::{Edit, updated};
+use crate::run::page;
 use crate::soak::criteria::{Criteria, Extent, Outcome};
 use crate::soak::plan::Plan;
 use crate::soak::plan::Shard;
 use crate::soak::schedule::observe::Thresholds;
 use crate::soak::store::log::{Experiment, Faults, ShrinkResult};
 use crate::soak::tally::contrast::Clue;
-use crate::soak::tally::groups::{Group, GroupKey, RunSet};
+use crate::soak::tally::groups::RunSet;
 use crate::soak::tally::unexamined::Unexamined;
-use crate::soak::tally::{CheckTally, FailureRate, Rates, Tally, add_faults};
+use crate::soak::tally::{FailureRate, Rates, Tally, add_faults};
 
 /// Version of the `summary.json` format.
 pub(crate) const SUMMARY_FORMAT: u32 = 1;
@@ -70,6 +70,9 @@ pub struct Summary {
     pub exit_code: u8,
     pub began_unix_ms: u64,
     pub updated_unix_ms: u64,
+    /// Its deadline, while it is running.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ends_unix_ms: Option<u64>,
     pub runs: u64,
     /// The number of planned runs; null without `--runs`.
     pub planned: Option<u64>,
@@ -129,10 +132,16 @@ pub struct Summary {
     /// With `--base`: the failures that no entry matches. They are then not in `causes` and `groups`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub change: Option<ChangeSummary>,
-    /// The failures that follow no other, and those of earlier soaks.
+    /// The failures, and those of earlier soaks.
     pub causes: Vec<CauseSummary>,
-    /// The same, as the first screen shows them.
+    /// Those that have a row, as the first screen shows them.
     pub table: Vec<Row>,
+    /// The accepted failures that share one row of that table.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub accepted: Vec<Row>,
+    pub scope: Scope,
+    /// The soak's directory, as the commands in its reports name it.
+    pub folder: String,
     /// Failures by signature: new ones first, then the most frequent. A run may be in several.
     pub groups: Vec<GroupSummary>,
     /// The undecided runs, grouped by their undecided checks.
@@ -159,6 +168,13 @@ pub struct Summary {
     pub system_names: BTreeSet<String>,
     #[serde(skip)]
     pub modes: BTreeSet<String>,
+    #[serde(skip)]
+    pub workloads: BTreeSet<String>,
+    #[serde(skip)]
+    pub bugs: BTreeSet<String>,
+    /// The main settings of each cell. A search may vary them.
+    #[serde(skip)]
+    pub settings: BTreeSet<String>,
     /// Runs of each version of the system under test.
     pub systems: BTreeMap<String, SystemSummary>,
     /// The situations, `sometimes` assertions and log patterns exercised; null if no run recorded
@@ -186,6 +202,14 @@ pub struct Summary {
     pub varied_cases: BTreeMap<String, u64>,
     /// What the next soak compares itself with.
     pub memory: Memory,
+}
+
+/// What a soak has tested, and what not, without secrets.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Scope {
+    /// Names and their values.
+    pub tested: Vec<(String, String)>,
+    pub untested: Vec<String>,
 }
 
 /// An error that aborts a soak, or makes its result incomplete.
@@ -288,9 +312,10 @@ pub struct GroupSummary {
 }
 
 impl GroupSummary {
-    /// Whether it is only another path of the difference that it follows.
-    pub fn is_further_path(&self) -> bool {
-        self.signature.is_of(REPLICAS) && self.follows.as_ref().is_some_and(|it| it.is_of(REPLICAS))
+    /// The page of the shrunk scenario's run, in the soak's `folder`.
+    pub fn shrunk_page(&self, folder: &Path) -> Option<PathBuf> {
+        let scenario = folder.join(self.shrunk.as_ref()?.shrunk.as_ref()?);
+        Some(page::beside(&scenario)).filter(|it| it.is_file())
     }
 
     /// The bug report of the shrunk scenario, or else of the kept run, in the soak's `folder`.
@@ -365,9 +390,16 @@ pub(crate) fn scenario_of(cell: usize) -> PathBuf {
 }
 
 impl Summary {
-    /// The kinds of failure that keep the soak from passing.
+    /// The failures that keep the soak from passing, and have a row.
     pub fn counting(&self) -> impl Iterator<Item = &GroupSummary> {
-        self.groups.iter().filter(|it| it.counting > 0 && !it.is_further_path())
+        self.groups.iter().filter(|it| it.counting > 0 && it.follows.is_none())
+    }
+
+    /// The failures without a row that have followed this one.
+    pub fn consequences(&self, group: &GroupSummary) -> impl Iterator<Item = &Signature> {
+        let is_own =
+            |it: &&CauseSummary| it.signature == group.signature && it.is_known == group.is_known;
+        self.causes.iter().find(is_own).into_iter().flat_map(|it| &it.consequences)
     }
 
     pub fn new(
@@ -387,10 +419,10 @@ impl Summary {
         let outcome = tally.outcome(today, criteria, extent);
 
         let names = Names { plan };
-        let (origins, comparison) = (causes::origins(tally, today), tally.night.compare());
+        let (followers, comparison) = (tally.followers(today), tally.night.compare());
         let groups = tally.groups.iter().filter(|(_, it)| !tally.is_left_to_base(it));
         let mut groups = Vec::from_iter(groups.map(|(key, group)| GroupSummary {
-            follows: origins.get(key).map(|it| it.signature.clone()),
+            follows: followers.get(key).map(|rows| rows[0].signature.clone()),
             ..names.group(key, group, tally, today)
         }));
         groups.sort_by_key(|group| (group.counting == 0, u64::MAX - group.count));
@@ -422,7 +454,7 @@ impl Summary {
             ))
         });
         let unchecked = tally.cells.iter().filter_map(|cell| cell.unchecked.clone());
-        let mut causes = causes::all(tally, &comparison, &origins, today);
+        let mut causes = causes::all(tally, &comparison, &followers, today);
         causes.retain(|it| it.is_known || plan.base.is_none());
 
         let mut edits = Vec::from_iter(
@@ -435,6 +467,10 @@ impl Summary {
         let is_night = plan.base.is_none() && !plan.cells.is_empty();
         Summary {
             table: Vec::new(),
+            accepted: Vec::new(),
+            scope: Scope::default(),
+            folder: String::new(),
+            ends_unix_ms: plan.ends_unix_ms().filter(|_| state == State::Running),
             text_mismatches,
             known_file: None,
             known_text: updated(&tally.known().text, &edits, now_unix_ms).filter(|_| is_night),
@@ -485,8 +521,15 @@ impl Summary {
             undecided_groups,
             known_failures: KnownSummary::all(tally, &comparison.absent, now_unix_ms),
             cells_undecided: tally.cells_undecided(),
-            system_names: plan.cells.iter().map(|it| it.scenario.system.clone()).collect(),
+            system_names: plan
+                .cells
+                .iter()
+                .map(|it| results::system_name(&it.scenario.system).to_owned())
+                .collect(),
             modes: plan.cells.iter().map(|it| it.scenario.mode.to_string()).collect(),
+            workloads: plan.cells.iter().map(|it| it.scenario.workload.clone()).collect(),
+            bugs: plan.cells.iter().flat_map(|it| it.scenario.bug.clone()).collect(),
+            settings: plan.cells.iter().map(|it| main_settings(&it.scenario)).collect(),
             cells: (0..plan.cells.len()).map(|cell| names.cell(cell, tally)).collect(),
             systems: systems.collect(),
             exercised: tally.exercised.as_ref().map(Coverage::report),
@@ -562,6 +605,13 @@ pub fn can_shrink(failure: &Signature) -> bool {
     !Thresholds::NAMES.contains(&failure.check()) && !failure.is_of(RAFT_SUITE)
 }
 
+fn main_settings(Settings { nodes, clients, time_limit, faults, .. }: &Settings) -> String {
+    format!(
+        "--nodes {nodes} --clients {clients} --time-limit {time_limit} --faults {}",
+        faults.join(",")
+    )
+}
+
 /// The runs of each case in this soak and the earlier ones.
 fn case_runs(tally: &Tally) -> BTreeMap<String, u64> {
     let mut all = tally.night.earlier.as_ref().map_or_default(|it| it.case_runs.clone());
@@ -586,142 +636,6 @@ fn stopped_early(plan: &Plan, runs: u64, state: State) -> Option<String> {
             Some(format!("{cause}, before its {length} were over"))
         }
         (None, _) => None,
-    }
-}
-
-/// Builds the parts of a summary that need the plan's cell names and scenarios.
-struct Names<'a> {
-    plan: &'a Plan,
-}
-
-impl Names<'_> {
-    fn name(&self, cell: usize) -> String {
-        self.plan.cells.get(cell).map_or_default(|cell| cell.name.clone())
-    }
-
-    fn example(&self, set: &RunSet) -> Example {
-        let first = &set.first;
-        let origin = first.origin.as_ref().filter(|_| first.cell < self.plan.cells.len());
-        Example {
-            run: first.run,
-            seed: first.seed,
-            cell: self.name(first.cell),
-            reason: first.reason.clone(),
-            wording: first.wording.clone(),
-            experiment: first.experiment.clone(),
-            scenario: first.scenario(),
-            seed_text: first.seed_text(),
-            branch: origin.map(|it| it.of(&self.plan.scenario(first.cell))),
-        }
-    }
-
-    fn group(&self, key: &GroupKey, group: &Group, tally: &Tally, today: Day) -> GroupSummary {
-        let counts = |number: u64| u32::try_from(number).unwrap_or(u32::MAX);
-        let runs = tally.counts.runs.max(group.all.count);
-        let mut patterns: Vec<PatternSummary> = group
-            .patterns
-            .iter()
-            .map(|(pattern, set)| PatternSummary {
-                pattern: pattern.clone(),
-                count: set.count,
-                first: self.example(set),
-            })
-            .collect();
-        patterns.sort_by_key(|pattern| u64::MAX - pattern.count);
-        patterns.truncate(LISTED_MAX);
-
-        let entries = tally.known().failure.iter().enumerate();
-        let known = entries.filter(|(entry, _)| group.known.contains(entry));
-        let (unaccepted, night) = (tally.unaccepted(group, today), &tally.night);
-        let is_candidate = |planned @ PlannedBug { bug, cells, .. }: &&PlannedBug| {
-            let shows = |it| FailurePattern::from(bug).matches_logged(it, &group.all.first.reason);
-            !planned.is_accepted()
-                && shows(&key.signature)
-                && group.cells.keys().any(|it| cells.contains(&self.name(*it)))
-        };
-        let candidates = Vec::from_iter(self.plan.known_bugs.iter().filter(is_candidate));
-
-        // A higher rate or a return needs a change to the existing entry, and no new one.
-        let objection = tally.objection(group);
-        let suggestions = match objection {
-            Some(Objection::Worse { .. } | Objection::Back { .. }) => Vec::new(),
-            _ => acceptance::suggestions(key, group, tally, &candidates),
-        };
-        let mut needs = BTreeSet::from_iter(group.shrink_result().map(|it| &it.steps));
-        let splits =
-            group.shrunk.values().filter(|it| it.shrunk.is_some() && needs.insert(&it.steps));
-
-        let planned = group.failures.range(..crate::soak::store::log::Record::FIRST_RETRY);
-        let clues = tally.contrast.clues(&key.signature).into_iter();
-
-        GroupSummary {
-            splits: splits.cloned().collect(),
-            objection,
-            remarks: acceptance::remarks(key, group, tally),
-            edits: acceptance::edits(key, group, tally, &suggestions, today),
-            suggestions,
-            candidates: candidates.iter().map(|it| it.bug.name()).collect(),
-            signature: key.signature.clone(),
-            signatures: group.signatures.clone(),
-            title: key.title(),
-            checks: group.checks.iter().cloned().collect(),
-            is_known: key.is_known,
-            count: group.all.count,
-            unsteered: FailureRate {
-                failed: group.unsteered,
-                runs: tally.cells.iter().map(|it| it.unsteered.runs).sum(),
-            },
-            counting: tally.counting(group, today),
-            recurrence: night.after_reruns(&unaccepted),
-            reruns_passed: unaccepted.iter().filter(|it| night.has_passed(it)).count() as u64,
-            reruns_pending: unaccepted.iter().filter(|it| night.needs_rerun(it)).count() as u64,
-            rate: group.all.count as f64 / runs.max(1) as f64,
-            interval_95: wilson(counts(group.all.count), counts(runs)),
-            first: self.example(&group.all),
-            seeds: planned.take(LISTED_MAX).map(|(run, _)| self.plan.seed_of(*run)).collect(),
-            cells: group.cells.keys().map(|cell| self.name(*cell)).collect(),
-            systems: group.systems.clone(),
-            clues: clues.filter(|it| it.fault().is_none_or(|it| group.may_need(it))).collect(),
-            follows: None,
-            rates: tally.rates(group),
-            omitted: tally.omitted_for(key),
-            patterns,
-            known: known.map(|(_, known)| known.reason.clone()).collect(),
-            kept: group.kept.as_ref().map(|it| it.folder.clone()),
-            shrunk: group.shrink_result().cloned(),
-        }
-    }
-
-    fn cell(&self, cell: usize, tally: &Tally) -> CellSummary {
-        let of = &tally.cells[cell];
-        let names = tally.night.setting.cells[cell]
-            .checks
-            .iter()
-            .chain(of.violated.keys())
-            .chain(of.undecided.keys());
-        let mut names: Vec<&String> = names.collect();
-        names.sort();
-        names.dedup();
-
-        let check = |name: &String| {
-            let CheckTally { violations, known } =
-                of.violated.get(name).copied().unwrap_or_default();
-            let undecided = of.undecided.get(name).copied().unwrap_or_default();
-            // A run and its rerun may both have violated the check.
-            let (violations, known) = (violations.min(of.counts.runs), known.min(of.counts.runs));
-            CheckSummary { name: name.clone(), violations, known, undecided }
-        };
-
-        CellSummary {
-            name: self.name(cell),
-            scenario: scenario_of(cell),
-            runs: of.counts.runs,
-            violations: of.counts.failed,
-            undecided: of.counts.undecided,
-            checks: names.into_iter().map(check).collect(),
-            unchecked_properties: of.unchecked.clone().unwrap_or_default(),
-            faults: of.faults.clone(),
-        }
     }
 }
 

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use cluster::secrets::seen;
 use cluster::words::markdown::escaped;
 use cluster::words::plural;
+use judge::signature::Signature;
 use judge::triage::comparison::Status;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 
@@ -20,6 +21,8 @@ use crate::soak::tally::Rates;
 
 /// The most frequent accepted failures, whose rates their common row shows.
 const ACCEPTED_MAX: usize = 3;
+/// The later failures that a row names.
+const LATER_MAX: usize = 4;
 const URL_ESCAPED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'/');
 
@@ -31,13 +34,17 @@ pub fn accepted(summary: &Summary) -> Vec<&CauseSummary> {
 }
 
 fn is_accepted(cause: &CauseSummary) -> bool {
-    cause.is_known && !cause.is_counting && cause.status != Some(Status::Gone)
+    cause.follows.is_none()
+        && cause.is_known
+        && !cause.is_counting
+        && cause.status != Some(Status::Gone)
 }
 
 /// The rows of the soak in `folder`.
 pub fn rows(summary: &Summary, folder: &Path) -> Vec<Row> {
     let accepted = accepted(summary);
-    let single = summary.causes.iter().filter(|it| accepted.is_empty() || !is_accepted(it));
+    let single = summary.causes.iter().filter(|it| it.follows.is_none());
+    let single = single.filter(|it| accepted.is_empty() || !is_accepted(it));
     let mut rows = Vec::from_iter(single.map(|it| row(it, summary, folder)));
     if accepted.is_empty() {
         return rows;
@@ -66,8 +73,6 @@ pub fn row(cause: &CauseSummary, summary: &Summary, folder: &Path) -> Row {
         (true, false) => " (known)",
         (false, _) => "",
     };
-    let later =
-        String::from_iter(cause.consequences.iter().map(|it| format!("; then {}", it.masked())));
     let evidence = match cause.recurrence {
         Some(it) => format!(": {it}"),
         None if cause.status == Some(Status::Gone) => ", so remove its entry".to_owned(),
@@ -89,44 +94,69 @@ pub fn row(cause: &CauseSummary, summary: &Summary, folder: &Path) -> Row {
     let run = run.filter(|it| folder.join(it).join(report::FILE_NAME).is_file());
     Row {
         cause: format!("{}{known}", cause.signature.masked()),
-        damage: seen::masked(&(cause.damage.clone() + &later)),
+        damage: seen::masked(&(cause.damage.clone() + &later(cause, summary))),
         runs: runs + if cause.is_damped { ", suppressed" } else { "" },
         status: format!("{}{evidence}", cause.status.map_or("no earlier soak", Into::into)),
         recent: vec![recent(cause, summary.runs)],
         bug_report: group.and_then(|it| it.issue_page(folder)).map(relative),
+        shrunk: group.and_then(|it| it.shrunk_page(folder)).map(relative),
         anchor: run.as_ref().and_then(|it| anchor::of(&folder.join(it), &cause.signature)),
         run,
     }
 }
 
-/// `42 %, 0 %, now 24 %`.
+/// The failures that only followed a row's. Those that earlier soaks lacked come first, and say so.
+fn later(cause: &CauseSummary, summary: &Summary) -> String {
+    let news = |signature: &Signature| {
+        let own =
+            summary.causes.iter().find(|it| it.signature == *signature && it.follows.is_some());
+        own?.status
+            .filter(|it| matches!(it, Status::New | Status::Back) && Some(*it) != cause.status)
+    };
+    let mut all = Vec::from_iter(cause.consequences.iter().map(|it| (news(it), it)));
+    all.sort_by_key(|(news, _)| news.is_none());
+
+    let named = all.iter().take(LATER_MAX).map(|(news, signature)| {
+        let news = news.map_or_default(|it| format!(" ({})", <&str>::from(it)));
+        format!("; then {}{news}", signature.masked())
+    });
+    let rest = all.len().checked_sub(LATER_MAX).filter(|it| *it > 0);
+    named.chain(rest.map(|it| format!("; and {it} more"))).collect()
+}
+
+/// `earlier 42 %, 0 %, now 24 %`.
 fn recent(cause: &CauseSummary, runs: u64) -> String {
     let earlier = String::from_iter(cause.recent.iter().map(|it| percent(it.share()) + ", "));
-    let now = if earlier.is_empty() { "" } else { "now " };
-    format!("{earlier}{now}{}", percent(cause.count as f64 / runs.max(1) as f64))
+    let earlier = if earlier.is_empty() { earlier } else { format!("earlier {earlier}now ") };
+    format!("{earlier}{}", percent(cause.count as f64 / runs.max(1) as f64))
 }
 
 /// The links are relative to `summary.md`.
 pub fn markdown(rows: &[Row]) -> String {
-    let line = |Row { cause, damage, runs, status, recent, bug_report, run, anchor }: &Row| {
-        let url =
-            |path: &Path| percent_encode(path.as_os_str().as_bytes(), URL_ESCAPED).to_string();
-        let fragment = anchor.as_ref().map_or_default(|it| format!("#{it}"));
-        let pages = [
-            ("bug report", bug_report.as_deref().map(url)),
-            (
-                report::FILE_NAME,
-                run.as_ref().map(|it| url(&it.join(report::FILE_NAME)) + &fragment),
-            ),
-        ];
-        let links = pages.into_iter().filter_map(|(name, url)| Some(format!("[{name}]({})", url?)));
-        format!(
-            "| {} | {} | {} |\n",
-            [cause, damage, runs, status].map(|it| escaped(it)).join(" | "),
-            Vec::from_iter(recent.iter().map(|it| escaped(it))).join("<br>"),
-            Vec::from_iter(links).join(", ")
-        )
-    };
+    let line =
+        |Row { cause, damage, runs, status, recent, bug_report, run, shrunk, anchor }: &Row| {
+            let url =
+                |path: &Path| percent_encode(path.as_os_str().as_bytes(), URL_ESCAPED).to_string();
+            let fragment = anchor.as_ref().map_or_default(|it| format!("#{it}"));
+            let pages = [
+                ("bug report", bug_report.as_deref().map(url), ""),
+                ("shrunk run", shrunk.as_deref().map(|it| url(it) + &fragment), ""),
+                (
+                    report::FILE_NAME,
+                    run.as_ref().map(|it| url(&it.join(report::FILE_NAME)) + &fragment),
+                    " (not shrunk)",
+                ),
+            ];
+            let links = pages
+                .into_iter()
+                .filter_map(|(name, url, remark)| Some(format!("[{name}]({}){remark}", url?)));
+            format!(
+                "| {} | {} | {} |\n",
+                [cause, damage, runs, status].map(|it| escaped(it)).join(" | "),
+                Vec::from_iter(recent.iter().map(|it| escaped(it))).join("<br>"),
+                Vec::from_iter(links).join(", ")
+            )
+        };
     let head = "\n| failure | symptom | runs | since earlier soaks | failure rate | reports |\n|---|---|---|---|---|---|\n";
     rows.first().map(|_| head.to_owned()).into_iter().chain(rows.iter().map(line)).collect()
 }

@@ -10,8 +10,8 @@ use cluster::host::crash_log;
 use cluster::manifest::Manifest;
 use cluster::secrets::seen;
 use cluster::words::truncate;
-use judge::REPLICAS;
 use judge::causes::causes;
+use judge::finding::Finding;
 use judge::signature::Signature;
 use results::code_coverage::CodeCoverage;
 use results::evidence::Evidence;
@@ -56,14 +56,6 @@ pub struct Feature {
     pub text: String,
 }
 
-/// An earlier failure of the run on the same object.
-#[derive(Debug)]
-pub struct Predecessor {
-    pub signature: Signature,
-    /// Whether the object is a key, rather than a node.
-    pub shares_key: bool,
-}
-
 #[derive(Debug)]
 pub struct Symptom {
     pub signature: Signature,
@@ -72,7 +64,6 @@ pub struct Symptom {
     /// Its first symptom. A node may log the cause later, but the functions that it reaches from then
     /// on mostly handle the retries.
     pub onset: u64,
-    pub follows: Vec<Predecessor>,
 }
 
 #[derive(Debug, Default)]
@@ -205,30 +196,11 @@ fn profile(run: &Settings, heuristics: Heuristics) -> String {
 
 fn symptoms(run: &RunDir, verdict: &RunVerdict, healed_at: Option<u64>) -> Vec<Symptom> {
     let usual_end = healed_at.map_or(u64::MAX, |it| it.saturating_add(RECOVERY_NS));
-    let causes = causes(verdict).into_iter().take(SIGNATURES_MAX);
-    let mut all = Vec::from_iter(causes.map(|it| (Subject::of(run, &it.check), it.signature)));
-    all.sort_by_key(|(subject, _)| subject.onset);
-
-    let symptom = |(at, (own, signature)): (usize, &(Subject, Signature))| {
-        let earlier = all[..at].iter().filter(|(subject, _)| subject.onset != u64::MAX);
-        let follows = earlier.filter_map(|(other, name)| {
-            let is_same_comparison =
-                own.time == other.time && [name, signature].iter().all(|it| it.is_of(REPLICAS));
-            let shares_key =
-                is_same_comparison || own.cited.iter().any(|it| other.has_key(&it.key));
-            let has_keys = !own.cited.is_empty() && !other.cited.is_empty();
-            let shares_node = own.nodes.is_empty() || !own.nodes.is_disjoint(&other.nodes);
-            let is_same_object = shares_key || shares_node && !has_keys;
-            is_same_object.then(|| Predecessor { signature: name.clone(), shares_key })
-        });
-        Symptom {
-            signature: signature.clone(),
-            time: own.time,
-            onset: own.onset.min(usual_end),
-            follows: follows.collect(),
-        }
+    let symptom = |finding: Finding| {
+        let Subject { time, onset, .. } = Subject::of(run, &finding.check);
+        Symptom { signature: finding.signature, time, onset: onset.min(usual_end) }
     };
-    all.iter().enumerate().map(symptom).collect()
+    causes(verdict).into_iter().take(SIGNATURES_MAX).map(symptom).collect()
 }
 
 #[cfg(test)]

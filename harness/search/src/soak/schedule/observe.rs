@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use cluster::manifest::Manifest;
 use cluster::nemesis::needs::Need;
 use judge::Suspicion;
-use judge::causes::earliest;
+use judge::causes::{earliest, ties};
 use judge::signature::START;
 use judge::triage::finding::StoredFinding;
 use judge::{OK_UNDER_FAULTS, signature};
@@ -132,6 +132,7 @@ impl Place {
             verdict,
             violated: Vec::new(),
             causes: Vec::new(),
+            ties: 0,
             further: Vec::new(),
             suspects: None,
             experiment,
@@ -214,6 +215,7 @@ pub(crate) fn record_in(
         ..place.record(verdict.verdict, reason(verdict))
     };
     add_findings(&mut record, findings::read(verdict, run));
+    record.ties = ties(verdict);
 
     // The performance of an incomplete run, or of one with a harness failure, is meaningless.
     if record.verdict != Overall::HarnessFailure && !is_cut_short(result) {

@@ -168,7 +168,7 @@ impl<D: FnMut(&Store)> Strategy for Scheduler<'_, D> {
 
         let plan = self.store.plan();
         while !self.is_shrinking
-            && let Some(failure) = self.failures.pop_front()
+            && let Some(failure) = self.store.next_to_shrink(&mut self.failures, today())
         {
             let is_shrinkable = can_shrink(&failure.signature);
             if self.setup.shrinker.is_enabled() && is_shrinkable && plan.base.is_none() {

@@ -72,6 +72,10 @@ pub struct Work {
 
 serde_as_array!(Work { syscalls, has_episodes });
 
+fn is_zero(number: &usize) -> bool {
+    *number == 0
+}
+
 /// The result of a finished run.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Record {
@@ -131,9 +135,12 @@ pub struct Record {
     /// The violated checks and exceeded thresholds, sorted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub violated: Vec<String>,
-    /// The distinct failures, most specific first.
+    /// The distinct failures, the earliest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub causes: Vec<StoredFinding>,
+    /// How many of them follow the first at the same time.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub ties: usize,
     /// The other findings with those signatures, such as on other keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub further: Vec<StoredFinding>,

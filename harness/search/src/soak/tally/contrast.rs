@@ -20,7 +20,7 @@ use crate::files::stored::serde_as_array;
 use crate::soak::schedule::features::{
     FEATURES_MAX, Features, Kind, SIGNATURES_MAX, fault_hashes, words,
 };
-use counts::{Occurrences, Overlap, RunCount, add_counts};
+use counts::{Occurrences, RunCount, add_counts};
 
 const FILE_NAME: &str = "contrast.json.zst";
 const BYTES_MAX: u64 = 512 << 20;
@@ -84,8 +84,6 @@ struct Failing {
     runs: u32,
     /// By hash.
     features: BTreeMap<u64, Occurrences>,
-    /// By an earlier failure.
-    follows: BTreeMap<Signature, Overlap>,
     /// Its runs in each profile.
     #[serde(default)]
     profiles: BTreeMap<String, RunCount>,
@@ -132,12 +130,6 @@ impl Clue {
     }
 }
 
-/// A failure, and the hash of its best clue that no passing run has logged.
-struct Mark<'a> {
-    signature: &'a Signature,
-    hash: u64,
-}
-
 /// A feature that may be a clue.
 struct Candidate {
     clue: Clue,
@@ -176,15 +168,11 @@ impl From<Features> for Contrast {
                 let total_ms = if is_before { (it.time / 1_000_000) as u32 } else { 0 };
                 (*hash, Occurrences { any: 1, before: is_before.into(), total_ms })
             });
-            let follows = symptom.follows.into_iter().map(|it| {
-                (it.signature, Overlap { same_object: 1, same_key: it.shares_key.into() })
-            });
             (
                 symptom.signature,
                 Failing {
                     runs: 1,
                     features: features.collect(),
-                    follows: follows.collect(),
                     profiles: [(profile.clone(), once)].into(),
                 },
             )
@@ -245,10 +233,8 @@ impl Contrast {
                 let features =
                     more.features.into_iter().filter(|(hash, _)| self.features.contains_key(hash));
                 add_counts(&mut own.features, features);
-                add_counts(&mut own.follows, more.follows);
                 add_counts(&mut own.profiles, more.profiles);
                 own.runs = own.runs.saturating_add(more.runs);
-                own.follows.retain(|_, overlap| overlap.same_object == own.runs);
             }
         }
     }
@@ -350,60 +336,6 @@ impl Contrast {
         SHOWN.into_iter().flat_map(of_kind).map(|it| (it.hash, it.clue.clone())).collect()
     }
 
-    /// For each failure that is presented under another: that one.
-    pub fn origins(&self) -> BTreeMap<&Signature, &Signature> {
-        let mark = |signature| Some(Mark { signature, hash: self.mark(signature)? });
-        let marks = Vec::from_iter(self.failures.keys().filter_map(mark));
-        let parent = |it| self.predecessor(it).or_else(|| self.sibling(it, &marks));
-        let parents =
-            BTreeMap::from_iter(self.failures.keys().filter_map(|it| Some((it, parent(it)?))));
-
-        // The members of a cycle have no origin.
-        let origin = |signature| {
-            let chain = std::iter::successors(parents.get(signature), |it| parents.get(**it));
-            chain.take(parents.len()).last().filter(|it| !parents.contains_key(**it)).copied()
-        };
-        parents.keys().filter_map(|it| Some((*it, origin(*it)?))).collect()
-    }
-
-    /// A failure's best clue that no passing run has logged.
-    fn mark(&self, signature: &Signature) -> Option<u64> {
-        self.clues_by_hash(signature)
-            .into_iter()
-            .map(|(hash, _)| hash)
-            .find(|it| self.only_fails(*it))
-    }
-
-    /// A more frequent failure whose mark also precedes this one in all its runs, more often than
-    /// chance explains.
-    fn sibling<'a>(&self, signature: &Signature, marks: &[Mark<'a>]) -> Option<&'a Signature> {
-        let own = self.failures.get(signature)?;
-        let rank = |it: &Signature| (self.failures[it].runs, std::cmp::Reverse(it.clone()));
-        let is_shared = |hash: &u64| {
-            let share = f64::from(self.features[hash].runs) / f64::from(self.runs);
-            own.features.get(hash).is_some_and(|it| it.before == own.runs)
-                && share.powf(own.runs.into()) <= FAMILY_SIGNIFICANCE
-        };
-
-        let shared =
-            marks.iter().filter(|it| rank(it.signature) > rank(signature) && is_shared(&it.hash));
-        shared.map(|it| it.signature).max_by_key(|it| rank(it))
-    }
-
-    /// The failure that preceded this one in all its runs: on the same key, or on the same node more
-    /// often than chance explains.
-    fn predecessor(&self, signature: &Signature) -> Option<&Signature> {
-        let own = self.failures.get(signature)?;
-        let is_telling = |(earlier, overlap): &(&Signature, &Overlap)| {
-            let runs = self.failures.get(earlier).map_or(self.runs, |it| it.runs);
-            let chance = (f64::from(runs) / f64::from(self.runs)).powf(own.runs.into());
-            // A long soak has many failures of a single run, and some follow a frequent one by chance.
-            let limit = if own.runs == 1 { SIGNIFICANCE } else { FAMILY_SIGNIFICANCE };
-            overlap.same_key == own.runs || chance <= limit
-        };
-        own.follows.iter().find(is_telling).map(|(earlier, _)| earlier)
-    }
-
     /// Adds a shard's counts. Its soaks repeat each other's runs, so only the longest one counts.
     pub fn add_shard(&mut self, soaks: &[&PathBuf], caveats: &mut BTreeSet<String>) {
         let read = |it: &&PathBuf| Contrast::read(it).map_err(|why| caveats.insert(why)).ok();
@@ -436,7 +368,7 @@ impl Contrast {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::soak::schedule::features::{Predecessor, Symptom};
+    use crate::soak::schedule::features::Symptom;
 
     /// A run that logs one line per unit of time, and fails at time 2.
     fn run(failures: &[&str], lines: &[&str]) -> Contrast {
@@ -444,17 +376,9 @@ mod tests {
     }
 
     fn run_of(profile: &str, failures: &[&str], lines: &[&str]) -> Contrast {
-        let symptom = |(at, name): (usize, &&str)| Symptom {
-            signature: (*name).into(),
-            time: 2,
-            onset: 2,
-            follows: failures[..at]
-                .iter()
-                .map(|it| Predecessor { signature: (*it).into(), shares_key: false })
-                .collect(),
-        };
+        let symptom = |name: &&str| Symptom { signature: (*name).into(), time: 2, onset: 2 };
         let mut all = Features {
-            symptoms: failures.iter().enumerate().map(symptom).collect(),
+            symptoms: failures.iter().map(symptom).collect(),
             profile: profile.to_owned(),
             ..Features::default()
         };
@@ -527,7 +451,7 @@ mod tests {
     #[test]
     fn after_the_onset_a_log_line_is_a_clue_but_a_function_is_not() {
         let failing = || {
-            let symptom = Symptom { signature: "a".into(), time: 9, onset: 2, follows: Vec::new() };
+            let symptom = Symptom { signature: "a".into(), time: 9, onset: 2 };
             let mut all = Features { symptoms: vec![symptom], ..Features::default() };
             for (kind, name, time) in [
                 (Kind::Function, "purge", 1),
@@ -568,47 +492,19 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_follows_another_only_in_all_its_runs_and_not_by_chance() {
-        let mut all = sum((0..3).map(|_| run(&["a", "b"], &[])));
-        assert_eq!(all.predecessor(&"b".into()), None);
-
-        all.merge(sum((0..9).map(|_| run(&[], &[]))));
-        assert_eq!(all.predecessor(&"b".into()), Some(&"a".into()));
-
-        all.merge(run(&["b"], &[]));
-        assert_eq!(all.predecessor(&"b".into()), None);
-    }
-
-    #[test]
-    fn a_single_run_follows_only_a_rare_failure() {
-        for (passed, is_folded) in [(20, false), (200, true)] {
-            let all = sum((0..passed).map(|_| run(&[], &[])).chain([run(&["a", "b"], &[])]));
-            assert_eq!(all.predecessor(&"b".into()).is_some(), is_folded);
-        }
-    }
-
-    #[test]
-    fn failures_after_a_line_that_no_passing_run_has_are_one_cause() {
+    fn a_line_that_no_passing_run_has_is_a_clue_although_other_failures_have_it() {
         let runs = |count, failures: &'static [&str], lines: &'static [&str]| {
             sum((0..count).map(|_| run(failures, lines)))
         };
-        let mut all = sum([
+        let all = sum([
             runs(4, &["a"], &["orphan"]),
             runs(2, &["b"], &["orphan"]),
             runs(2, &["after"], &["", "", "", "orphan"]),
             runs(2, &["other"], &[]),
             runs(30, &[], &[]),
         ]);
-        let folded = |all: &Contrast| {
-            Vec::from_iter(all.origins().iter().map(|it| format!("{} {}", it.1, it.0)))
-        };
-
-        assert_eq!(folded(&all), ["a b"]);
         let counts = all.clues(&"a".into())[0].counts();
         assert!(counts.ends_with("4 of 36 others, but in none of the 30 that passed"), "{counts}");
-
-        all.merge(run(&[], &["orphan"]));
-        assert_eq!(folded(&all), [""; 0]);
     }
 
     #[test]

@@ -14,6 +14,7 @@ use super::texts::Texts;
 use crate::guide::Origin;
 use results::evidence::Wording;
 
+use crate::soak::schedule::observe::Thresholds;
 use crate::soak::store::log::{Experiment, Record, ShrinkResult};
 
 /// The lowest-numbered run of a set.
@@ -112,6 +113,10 @@ impl GroupKey {
     /// The group of the findings with this signature that no entry matches.
     pub(crate) fn rejected(signature: &Signature) -> GroupKey {
         GroupKey { is_known: false, signature: signature.clone() }
+    }
+
+    pub(crate) fn is_threshold(&self) -> bool {
+        Thresholds::NAMES.contains(&self.signature.check())
     }
 
     /// The group's name in reports.

@@ -14,6 +14,7 @@ use cluster::net::{Arrival, Decision, Endpoint};
 use protocol::launch::Disk;
 use protocol::lockstep::{Breach, quoted};
 use protocol::message::Envelope;
+use results::message_log::Fields;
 use results::script::Point;
 use serde_json::{Map, Value as Json};
 
@@ -383,7 +384,14 @@ impl Lockstep {
             .digest
             .add_number(Part::Messages, decision.fault.map_or(0, |f| u64::from(f.0) + 1));
         self.sim.records.digest.add(Part::Messages, &message.text);
-        self.sim.log_message(src, dest, kind, bytes + 1, &decision);
+        self.sim.log_message(
+            src,
+            dest,
+            kind,
+            bytes + 1,
+            Fields::of_message(&message.text),
+            &decision,
+        );
         self.schedule_arrivals(arrivals);
         decision
     }

@@ -521,8 +521,8 @@ impl Traced {
         let (from, to) = (from as Endpoint, to as Endpoint);
         let decision = self.router.send(self.sim.now, from, to, bytes, segment, &mut arrivals);
 
-        for Frame { src, dest, kind, bytes } in &frames {
-            self.sim.log_message(src, dest, kind, *bytes, &decision);
+        for Frame { src, dest, kind, bytes, fields } in &frames {
+            self.sim.log_message(src, dest, kind, *bytes, fields.clone(), &decision);
         }
         if let Some((decoded, Direction { from, to, .. })) = tapped {
             let record = decision.record(self.sim.now, from, to);

@@ -117,6 +117,6 @@ impl Traced {
         let Direction { from, to, .. } = self.direction(packet);
         let event =
             |kind| Event::Message { src: from.clone(), dest: to.clone(), kind, point, late: 0 };
-        decoded.get().into_iter().flatten().map(|(kind, _)| event(kind.to_string())).collect()
+        decoded.get().into_iter().flatten().map(|it| event(it.kind.to_string())).collect()
     }
 }

@@ -59,7 +59,7 @@ impl Traced {
             let decoded = decoded.filter(|_| self.sim.budget.would_exceed(&from, &to, writes));
             let kind = decoded.and_then(|decoded| {
                 self.sim.observer()?.sync();
-                decoded.get()?.first().map(|(kind, _)| Traffic::of_kind(Some(kind)))
+                decoded.get()?.first().map(|it| Traffic::of_kind(Some(&it.kind)))
             });
             let machine = &self.machine;
             let unknown = || Traffic::Tcp(machine.dialled_port(packet.connection));

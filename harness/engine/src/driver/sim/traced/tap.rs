@@ -12,6 +12,7 @@ use cluster::system::System;
 use protocol::NodeId;
 use protocol::framing::{FrameDecoder, FrameTooLong, Framing};
 use protocol::message::Envelope;
+use results::message_log::Fields;
 use serde::de::IgnoredAny;
 use tracer::{Packet, PacketKind};
 
@@ -23,6 +24,7 @@ pub struct Frame {
     /// Its JSON `type`; empty if it has none.
     pub kind: Arc<str>,
     pub bytes: usize,
+    pub fields: Option<Fields>,
 }
 
 /// A passive observer of the streams between hosts.
@@ -66,7 +68,8 @@ impl Tap {
             });
             let body = if framing == Framing::LengthPrefix { &frame[4..] } else { frame };
             let kind = message_kind(body).unwrap_or_default().into();
-            frames.extend(ends.map(|(src, dest)| Frame { src, dest, kind, bytes: frame.len() }));
+            let (bytes, fields) = (frame.len(), Fields::of_message(body));
+            frames.extend(ends.map(|(src, dest)| Frame { src, dest, kind, bytes, fields }));
         }
         match decoder.pending_bytes() {
             0 => drop(self.streams.remove(&key)),

@@ -46,7 +46,8 @@ fn every_signature_is_on_the_page_and_suggested_by_itself() {
     let both = ["log-matching: different-entries", "stream: lost-message"];
     let text = page(&summary_of(&[&both, &["crash: gap", "replicas: leases"]]), Path::new("x"));
     for expected in [
-        "2 kinds of failure, known ones in 1 run",
+        "1 kind of failure, known ones in 1 run",
+        "it mostly followed `log-matching: different-entries`",
         "## stream: lost-message\n\nwhy stream: lost-message\n",
         "signature = \"stream: lost-message\"\nreason",
         "| replicas: leases | 1 | 101 | x/kept/1 |",

@@ -51,19 +51,3 @@ impl Counter for Occurrences {
         self.total_ms = self.total_ms.saturating_add(other.total_ms);
     }
 }
-
-/// The runs of a failure in which an earlier failure had the same object, or even the same key.
-#[derive(Clone, Copy, Debug, Default, PartialEq)]
-pub struct Overlap {
-    pub same_object: u32,
-    pub same_key: u32,
-}
-
-serde_as_array!(Overlap { same_object, same_key });
-
-impl Counter for Overlap {
-    fn add(&mut self, other: Self) {
-        self.same_object = self.same_object.saturating_add(other.same_object);
-        self.same_key = self.same_key.saturating_add(other.same_key);
-    }
-}
