@@ -56,6 +56,7 @@ const INTERRUPTION: Words = Words {
         "CancelledError",
         "InterruptedError",
         "KeyboardInterrupt",
+        "SystemExit",
         // Node.js
         "AbortError",
         // Rust
@@ -180,6 +181,7 @@ mod tests {
     fn an_error_is_known_by_its_type_or_by_its_exact_words() {
         for (error, kind) in [
             ("java.io.IOException: Stream closed", Interruption),
+            ("SystemExit: 0", Interruption),
             ("panic: context canceled", Interruption),
             ("`Err` value: RecvError", Interruption),
             ("java.io.EOFException", EndOfInput),
